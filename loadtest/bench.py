@@ -24,7 +24,7 @@ those that begin with "auth" what logins cost (login.py), in seven, and with
 "cluster" what three nodes do together (cluster.py), in seven. Those with "azure" measure the Azure connectors (bench_azure.py).
 Those with "cloud" measure three nodes on slow disks, and the cost of a quiet cluster (cloud.py), in nine.
 Those with "devices" measure devices and commands (bench_devices.py); their targets are for the static file, named by MAINSPRING_BIN.
-Those with "streams" measure writing into streams and reading them (streams.py), in five.
+Those with "streams" measure writing into streams and reading them (streams.py), in eight.
 Those with "overload" measure slow clients and large stores on a small machine (overload.py), in about five.
 Those with "road" send readings from gateways through three nodes to the lake (road.py), in five.
 The rows of DIAGNOSTIC, "cliffs" (cliffs.py), "million" (million.py), "scale" (scale.py), "flash" (flash.py) and "factory" (plantsim/bench_factory.py) run only when --only names them.

@@ -394,6 +394,7 @@ static const struct ctl_command commands[] = {
     { "streams show", "<name>", "Show a stream, and the number and age of its messages", 1, 1, false, ctl_collections_show },
     { "streams create", "<name> <topic filter> [<JSON fields>]", "Create a stream; regular unless the fields say otherwise", 2, 3, false, ctl_collections_create },
     { "streams delete", "<name> [--dry-run]", "Delete a stream with its messages", 1, 1, false, ctl_collections_delete },
+    { "streams read", "<name> [--topic <filter>] [--key <key>] [--start <time>] [--end <time>] [--limit <n>] [--cursor <cursor>]", "List the messages of a stream by topic, key and time range", 1, 13, false, ctl_streams_read },
     { "streams replay", "<name> <rule> <from> [<until> [<action>]] [--by-published]", "Run a rule over the past of a stream", 3, 6, false, ctl_streams_replay },
     { "streams replays", "", "List replays with their progress", 0, 0, false, ctl_streams_replays },
     { "streams cancel", "<id>", "Cancel a replay", 1, 1, false, ctl_streams_cancel },

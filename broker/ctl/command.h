@@ -181,6 +181,7 @@ void ctl_collections_list(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_collections_show(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_collections_create(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_collections_delete(const struct ctl_request *r, struct ctl_reply *reply);
+void ctl_streams_read(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_streams_replay(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_federation_repair(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_federation_accept_gaps(const struct ctl_request *r, struct ctl_reply *reply);

@@ -3,6 +3,9 @@
 #include <string.h>
 
 #include "broker/ctl/command.h"
+#include "broker/lib/base/base64.h"
+#include "broker/lib/client/http_client.h"
+#include "broker/lib/expr/json_text.h"
 
 static bool is_queue(const struct ctl_request *r)
 {
@@ -121,6 +124,65 @@ void ctl_queue_retry(const struct ctl_request *r, struct ctl_reply *reply)
 void ctl_queue_purge(const struct ctl_request *r, struct ctl_reply *reply)
 {
     request_and_print(r, reply, "DELETE", NULL, "/dead_letters");
+}
+
+/* A payload that is not text stays in Base64. */
+static void put_message(struct buffer *out, json_t *row)
+{
+    struct buffer bytes = { 0 };
+    bool          is_decoded = base64_read(view_of(json_text_at(row, "payload")), &bytes);
+    json_t       *text =
+        is_decoded ? json_stringn(buffer_len(&bytes) ? buffer_view(&bytes).p : "", buffer_len(&bytes)) : NULL;
+
+    buffer_printf(out, "%s ", json_text_at(row, "stored_at"));
+    ctl_print_value(out, json_object_get(row, "topic"));
+    buffer_printf(out, text ? " " : " base64:");
+    ctl_print_value(out, text ? text : json_object_get(row, "payload"));
+    buffer_printf(out, (json_int_t)buffer_len(&bytes) < json_integer_value(json_object_get(row, "payload_bytes"))
+                           ? "...\n"
+                           : "\n");
+    json_decref(text);
+    buffer_fini(&bytes);
+}
+
+/* Each option is the parameter of its name. False: one is unknown, or has no value. */
+static bool put_read_options(const struct ctl_request *r, struct buffer *query)
+{
+    static const char *const options[] = { "--topic", "--key", "--start", "--end", "--limit", "--cursor" };
+
+    for (size_t i = 1; i < r->arg_count; i += 2) {
+        size_t found = 0;
+
+        while (found < ARRAY_LEN(options) && strcmp(options[found], r->args[i]) != 0)
+            found++;
+        if (found == ARRAY_LEN(options) || i + 1 == r->arg_count)
+            return false;
+        buffer_printf(query, "&%s=", options[found] + 2);
+        http_escape(view_of(r->args[i + 1]), query);
+    }
+    return true;
+}
+
+void ctl_streams_read(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    struct buffer query = { 0 };
+    char         *name = ctl_escaped(r->args[0]);
+    json_t       *answer;
+
+    if (!put_read_options(r, &query)) {
+        ctl_fail(reply,
+                 "Error: the options are --topic, --key, --start, --end, --limit and --cursor, each with a value.");
+    } else if (ctl_rest(r, reply, &answer, "GET", NULL, "/stream/%s/messages?whole_payloads=true%.*s", name,
+                        VIEW_ARG(buffer_view(&query)))) {
+        const char *cursor = json_string_value(json_object_get(json_object_get(answer, "meta"), "cursor"));
+
+        ctl_print_rows(r, reply, json_incref(answer), cursor ? "No messages so far." : "No messages.", put_message);
+        if (cursor && !r->json)
+            buffer_printf(&reply->text, "To read on, repeat the command with --cursor %s\n", cursor);
+        json_decref(answer);
+    }
+    buffer_fini(&query);
+    free(name);
 }
 
 void ctl_streams_replay(const struct ctl_request *r, struct ctl_reply *reply)

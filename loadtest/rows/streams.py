@@ -1,4 +1,5 @@
 """What streams cost: the rows "streams-..." of bench.py."""
+import statistics
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -75,4 +76,41 @@ def read(o: Any) -> list[Line]:
             Line("finding a time among them, slowest of nine", f"{slowest:.1f} ms", "≤ 50 ms", slowest <= 50)]
 
 
-RUNS = {"streams-overlap": overlap, "streams-read": read}
+def query_ms(operator: Operator, start_ms: int, end_ms: int, expected: int) -> float:
+    """For one topic of a hundred, over all pages; the median of five."""
+    path = f"/stream/s0/messages?topic={TOPIC.replace('%i', '7')}&start={start_ms}&end={end_ms}&limit=1000"
+    took = []
+    for _ in range(5):
+        began, found, cursor = time.monotonic(), 0, ""
+        while cursor is not None:
+            page = operator.ask("query", "GET", f"{path}&cursor={cursor}" if cursor else path)
+            found, cursor = found + len(page["data"]), page["meta"].get("cursor")
+        took.append((time.monotonic() - began) * 1000)
+        if found != expected:
+            raise RunFailed(f"the query found {found} of {expected} messages")
+    return statistics.median(took)
+
+
+def query(o: Any) -> list[Line]:
+    """The same range is read while it is a third of the stream, and when the stream is much larger."""
+    in_range, later = o.of(100000, 2000), o.of(10000000, 20000)
+
+    def fill(messages: int) -> int:
+        publish(broker, 100, TOPIC, messages, PAYLOAD, 32, 900)
+        wait_until_at_rest(broker.process.pid, o.of(20, 1))
+        return int(time.time() * 1000)
+
+    with StreamNode(None, "tcp", disk=o.disk.folder) as broker:
+        create(broker, OVERLAPPING[1:2])
+        start_ms, end_ms, double_ms = fill(in_range), fill(in_range), fill(in_range)
+        small = query_ms(Operator(broker.api_port()), start_ms, end_ms, in_range // 100)
+        fill(later)
+        operator = Operator(broker.api_port())
+        large = query_ms(operator, start_ms, end_ms, in_range // 100)
+        double = query_ms(operator, start_ms, double_ms, in_range // 50)
+    return [Line(f"querying one topic in a time range of {in_range:,} messages, in a stream of {3 * in_range + later:,}", f"{large:.0f} ms", "≤ 500 ms", large <= 500),
+            Line(f"the same / in a stream of {3 * in_range:,}", f"{large / small:.2f}", "≤ 1.5", large <= 1.5 * small),
+            Line("twice the range / that range", f"{double / large:.2f}", "≤ 2.5", double <= 2.5 * large)]
+
+
+RUNS = {"streams-overlap": overlap, "streams-read": read, "streams-query": query}

@@ -162,7 +162,11 @@ export async function download(path, filename) {
     const answer = await send("GET", path, undefined, "*/*");
 
     if (!answer.ok) throw new ApiError(answer.status, answer.status, await answer.text());
-    const url = URL.createObjectURL(await answer.blob());
+    saveBlob(await answer.blob(), filename);
+}
+
+export function saveBlob(blob, filename) {
+    const url = URL.createObjectURL(blob);
 
     Object.assign(document.createElement("a"), { href: url, download: filename }).click();
     setTimeout(() => URL.revokeObjectURL(url), 60000);

@@ -30,6 +30,8 @@ function timeAxis() {
         ticks: { maxRotation: 0, color: () => colour("--soft"), callback: (time) => new Date(time).toLocaleString([], format) } };
 }
 
+const positionAxis = () => ({ type: "linear", grid: { display: false }, ticks: { precision: 0, maxRotation: 0, color: () => colour("--soft") } });
+
 function valueAxis(fromZero) {
     const callback = (value) => value.toLocaleString("en", { notation: Math.abs(value) >= 1e5 ? "compact" : "standard", maximumSignificantDigits: 6 });
 
@@ -38,7 +40,8 @@ function valueAxis(fromZero) {
 
 // names: one or two series. element.show(points, spanMs, note) draws points, each [time in ms, value, ...], on an axis that ends
 // with the newest. The line is interrupted at a point whose value is unknown (NaN). The note follows the peak.
-export function chart(title, names, unit = "", { fromZero = true } = {}) {
+// With byPosition, points have their position in a list instead of a time.
+export function chart(title, names, unit = "", { fromZero = true, byPosition = false } = {}) {
     let points = [];
     let afterGap = new Set();
     let spanMs = 60000;
@@ -80,7 +83,7 @@ export function chart(title, names, unit = "", { fromZero = true } = {}) {
         plot?.render();
         if (!point) return;
         tooltip.classList.toggle("left", points.at(-1)[0] - point[0] < spanMs / 2);
-        tooltip.replaceChildren(new Date(point[0]).toLocaleString(), ...names.map((name, i) => h("div", {}, `${name}: ${exact(point[i + 1])} ${unit}`)));
+        tooltip.replaceChildren(byPosition ? `Position ${point[0]}` : new Date(point[0]).toLocaleString(), ...names.map((name, i) => h("div", {}, `${name}: ${exact(point[i + 1])} ${unit}`)));
     }
 
     // Chart.js keeps a chart until it is destroyed, so the plot lives as long as the element is in the page.
@@ -94,7 +97,7 @@ export function chart(title, names, unit = "", { fromZero = true } = {}) {
             canvas.parentElement.hidden = true;
         } else {
             plot ??= new Chart(canvas, { type: "line", data: { datasets: names.map((label) => ({ label, data: [], borderWidth: 2 })) }, options: {
-                animation: false, parsing: false, maintainAspectRatio: false, events: [], scales: { x: timeAxis(), y: valueAxis(fromZero) },
+                animation: false, parsing: false, maintainAspectRatio: false, events: [], scales: { x: byPosition ? positionAxis() : timeAxis(), y: valueAxis(fromZero) },
                 plugins: { legend: { display: false }, tooltip: { enabled: false } },
             } });
             draw();

@@ -14,16 +14,18 @@
 #include "broker/admin/streams/collection_wait.h"
 #include "broker/admin/streams/repair_stream.h"
 #include "broker/admin/streams/replay.h"
+#include "broker/admin/streams/stream_query.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/stream/collection_spec.h"
 #include "broker/core/durable/stream/stream_worker.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/mqtt/topic.h"
 #include "broker/store/node_state.h"
 #include "cluster/tables/tables.h"
 #include "storage/queue/source_progress.h"
 #include "storage/shard/collection/annex.h"
 
-enum { SHOWN_PAYLOAD_MAX = 64 * 1024, SHOWN_MESSAGES_MAX = 1000, SHOWN_BYTES_MAX = 8 * MIB };
+enum { SHOWN_PAYLOAD_MAX = 64 * KIB, WHOLE_PAYLOAD_MAX = 16 * MIB, SHOWN_MESSAGES_MAX = 1000, SHOWN_BYTES_MAX = 8 * MIB };
 
 /* The routes of both kinds share their functions. */
 static enum collection_kind kind_of(const struct call *c)
@@ -363,12 +365,12 @@ void api_collection_metrics(struct call *c)
     collection_unref(found);
 }
 
-static json_t *message_row(const struct collection *of, const struct message *m)
+static json_t *message_row(const struct collection *of, const struct message *m, size_t shown_bytes)
 {
     struct annex a = annex_of_message(m);
     struct view  key = annex_key(&a, of->rules.id, of->key != NULL);
     json_t      *row = json_pack("{s:o, s:i, s:o, s:I, s:I, s:o, s:o}", "topic", json_text(message_topic(m)), "qos", m->qos, "payload",
-                                 base64_json((struct view){ message_payload(m).p, min_size(m->payload_len, SHOWN_PAYLOAD_MAX) }), "payload_bytes",
+                                 base64_json((struct view){ message_payload(m).p, shown_bytes }), "payload_bytes",
                                  (json_int_t)m->payload_len, "ts", (json_int_t)stream_stamp_to_unix(a.ts_us), "stored_at", stamp_json(a.ts_us), "key",
                                  key.p ? json_text(key) : json_null());
 
@@ -376,39 +378,71 @@ static json_t *message_row(const struct collection *of, const struct message *m)
     return row;
 }
 
+struct message_page {
+    struct collection *of;
+    json_t            *rows;
+    uint64_t           limit;
+    size_t             payload_max, bytes;
+};
+
+static bool add_message(void *page, const struct message *m)
+{
+    struct message_page *p = page;
+    size_t               shown_bytes = min_size(m->payload_len, p->payload_max);
+
+    if (json_array_size(p->rows) >= p->limit || p->bytes >= SHOWN_BYTES_MAX)
+        return false;
+    (void)json_array_append_new(p->rows, message_row(p->of, m, shown_bytes));
+    p->bytes += m->topic_len + shown_bytes;
+    return true;
+}
+
+/* False after an answer. */
+static bool read_stream_query(struct call *c, struct stream_query *q)
+{
+    *q = (struct stream_query){ .topic_filter = call_query(c, "topic"), .key = call_query(c, "key"), .cursor = call_query(c, "cursor") };
+    if (!read_time(c, "start", call_query(c, "start").p, STREAM_EARLIEST, &q->start_us) ||
+        !read_time(c, "end", call_query(c, "end").p, STREAM_LATEST, &q->end_us))
+        return false;
+    if (q->end_us < q->start_us)
+        reply_error(c, 400, "BAD_REQUEST", "end: must not be earlier than start");
+    else if (q->topic_filter.p && !topic_filter_valid(q->topic_filter))
+        reply_error(c, 400, "BAD_REQUEST", "topic: must be a topic name or filter");
+    else
+        return true;
+    return false;
+}
+
+static void reply_with_messages(struct call *c, struct collection *of, const struct stream_query *q)
+{
+    bool                is_whole = call_query_has(c, "whole_payloads", VIEW("true"));
+    struct message_page page = { .of = of,
+                                 .rows = json_array(),
+                                 .limit = min_u64(call_query_number(c, "limit", 100), SHOWN_MESSAGES_MAX),
+                                 .payload_max = is_whole ? WHOLE_PAYLOAD_MAX : SHOWN_PAYLOAD_MAX };
+    struct buffer       cursor = { 0 };
+    enum status         st = stream_query_run(c->broker, of, q, add_message, &page, &cursor);
+    bool                has_next = buffer_len(&cursor) > 0;
+    bool                is_truncated = has_next && json_array_size(page.rows) < page.limit;
+
+    if (st == ST_INVALID)
+        reply_error(c, 400, "BAD_REQUEST", "cursor: must be the meta.cursor of an earlier answer");
+    else if (is_done(c, st))
+        reply_json(c, 200,
+                   json_pack("{s:O, s:o*, s:{s:b, s:o*}}", "data", page.rows, "truncated", is_truncated ? json_true() : NULL,
+                             "meta", "hasnext", has_next, "cursor", has_next ? json_text(buffer_view(&cursor)) : NULL));
+    json_decref(page.rows);
+    buffer_fini(&cursor);
+}
+
 /* Of a stream its messages, and of a queue its dead letters. */
 void api_collection_messages(struct call *c)
 {
-    struct collection      *found = named(c, true);
-    struct survey_wish      wish = { .dead_letters = kind_of(c) == COLLECTION_QUEUE };
-    uint64_t                limit = min_u64(call_query_number(c, "limit", 100), SHOWN_MESSAGES_MAX);
-    struct survey           s = { 0 };
-    struct collection_scan *scan;
-    struct message *const  *page;
-    size_t                  count = 1, bytes = 0;
-    bool                    is_truncated = false;
-    json_t                 *data;
-    enum status             st = ST_OK;
+    struct collection  *found = named(c, true);
+    struct stream_query q;
 
-    if (found && read_time(c, "start", call_query(c, "start").p, STREAM_EARLIEST, &wish.from_us) &&
-        is_done(c, collection_survey_wait(c->broker, found, wish, &s))) {
-        scan = collection_scan_open(c->broker, &s);
-        data = json_array();
-        while (count > 0 && json_array_size(data) < limit && !is_truncated &&
-               (st = collection_scan_next(scan, &page, &count)) == ST_OK) {
-            for (size_t i = 0; i < count && json_array_size(data) < limit; i++) {
-                is_truncated = bytes >= SHOWN_BYTES_MAX;
-                if (!is_truncated)
-                    (void)json_array_append_new(data, message_row(found, page[i]));
-                bytes += page[i]->topic_len + min_size(page[i]->payload_len, SHOWN_PAYLOAD_MAX);
-            }
-        }
-        collection_scan_close(scan);
-        if (is_done(c, st))
-            reply_json(c, 200, json_pack("{s:O, s:o*}", "data", data, "truncated", is_truncated ? json_true() : NULL));
-        json_decref(data);
-    }
-    free(s.places);
+    if (found && read_stream_query(c, &q))
+        reply_with_messages(c, found, &q);
     collection_unref(found);
 }
 

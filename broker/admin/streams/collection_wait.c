@@ -36,6 +36,7 @@ struct collection_scan {
     json_t *actions; /* of a replay; or NULL */
     struct stream_reader *reader;
     struct message      **messages;
+    uint64_t             *ordinals; /* of a page's messages */
     size_t                count;
     size_t                bytes;
     unsigned              waiting;
@@ -72,6 +73,7 @@ static void request_unref(struct collection_scan *r)
     json_decref(r->actions);
     free(r->survey.places);
     free(r->messages);
+    free(r->ordinals);
     free(r);
 }
 
@@ -229,6 +231,7 @@ static void fill_page(void *request)
     if (!r->wants_page)
         return;
     while (r->count < PAGE_COUNT && r->bytes < PAGE_BYTES && stream_reader_peek(r->reader, &item)) {
+        r->ordinals[r->count] = item.n;
         r->messages[r->count++] = message_ref(item.message);
         r->bytes += message_size(item.message);
         stream_reader_pop(r->reader);
@@ -263,6 +266,7 @@ struct collection_scan *collection_scan_open(struct broker *b, const struct surv
 
     copy_places(&r->survey, s);
     r->messages = mem_alloc(PAGE_COUNT * sizeof(struct message *));
+    r->ordinals = mem_alloc(PAGE_COUNT * sizeof(*r->ordinals));
     return r;
 }
 
@@ -275,6 +279,12 @@ enum status collection_scan_next(struct collection_scan *scan, struct message *c
     *page = scan->messages;
     *count = st == ST_OK ? scan->count : 0;
     return st;
+}
+
+uint64_t collection_scan_ordinal(const struct collection_scan *scan, size_t index)
+{
+    assert(index < scan->count);
+    return scan->ordinals[index];
 }
 
 static void end_scan(struct worker *w, void *request)

@@ -23,6 +23,8 @@ MUST_USE enum status collection_survey_wait(struct broker *b, struct collection 
 struct collection_scan *collection_scan_open(struct broker *b, const struct survey *s);
 MUST_USE enum status    collection_scan_next(struct collection_scan *scan, struct message *const **page, size_t *count);
 void                    collection_scan_close(struct collection_scan *scan);
+/* Of a message of the current page, within its shard. */
+uint64_t collection_scan_ordinal(const struct collection_scan *scan, size_t index);
 
 /* Into the index with this text alone. keeps_times: under the stamps in their annexes; otherwise they count as published now. */
 MUST_USE enum status collection_append_wait(struct broker *b, struct view text, struct message *const *messages,

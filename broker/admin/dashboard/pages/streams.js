@@ -1,8 +1,9 @@
 // streams.js - streams with their replays, and message queues with their dead letters.
 import { api, get } from "../api.js";
 import { conflictGuard } from "../changes.js";
-import { button, card, choice, crumbs, destroyButton, duration, facts, field, h, isConfirmed, number, payloadText, pill, poll, submit, table, update, when } from "../dom.js";
+import { button, card, choice, crumbs, destroyButton, duration, facts, field, h, isConfirmed, number, pill, poll, submit, table, update, when } from "../dom.js";
 import { amountInput } from "../fields.js";
+import { messagesCard, messageTable } from "./stream-messages.js";
 
 const kinds = {
     stream: { page: "streams", title: "Streams", setting: "streams", prefix: "$stream/", about: "A stream keeps the messages of a topic filter. Every reader gets all of them, from a time of its choice." },
@@ -12,13 +13,7 @@ const kinds = {
 const pathOf = (kind, name) => `/${kind}/${encodeURIComponent(name)}`;
 const period = (ms) => (typeof ms === "number" ? duration(ms) : ms);
 const typeOf = (c) => (c.is_lastvalue ? "last value" : "regular");
-const shortened = (text) => (text.length > 200 ? `${text.slice(0, 200)}…` : text);
 const time = (at) => (at ? when(at) : undefined);
-
-const messageTable = (rows, nothing) => table([
-    ["Stored", (m) => when(m.stored_at)], ["Topic", (m) => m.topic], ["Key", (m) => m.key ?? ""],
-    ["Payload", (m) => h("code", {}, shortened(payloadText(m.payload)))],
-], rows, nothing);
 
 function progress(r) {
     const kind = { done: "good", failed: "bad" }[r.status];
@@ -76,7 +71,7 @@ function retentionForm(place, path, opened) {
     return form;
 }
 
-async function one(place, kind, name) {
+async function one(place, kind, name, query) {
     const k = kinds[kind], path = pathOf(kind, name);
     const [c, m] = await Promise.all([get(path), get(`${path}/metrics`)]);
     const own = kind === "queue" ? [["Dispatch strategy", c.dispatch_strategy], ["Redeliveries at most", c.max_redeliveries], ["Dead letters", number(m.dead_letters)]] : [];
@@ -91,7 +86,7 @@ async function one(place, kind, name) {
     if (kind === "queue") return deadLetters(place, path, m.dead_letters);
     await replays(place, name);
     poll(place, 3000, async () => update(figures, factsOf(await get(`${path}/metrics`))));
-    place.append(card("Oldest messages", messageTable((await get(`${path}/messages`, { limit: 20 })).data, "No messages.")));
+    place.append(messagesCard(path, name, query));
     return undefined;
 }
 
@@ -126,5 +121,5 @@ async function all(place, kind, query) {
 }
 
 export default Object.entries(kinds).map(([kind, k]) => ({
-    path: k.page, title: k.title, needs: `GET /${kind}s`, show: (place, [name], query) => (name ? one(place, kind, name) : all(place, kind, query)),
+    path: k.page, title: k.title, needs: `GET /${kind}s`, show: (place, [name], query) => (name ? one(place, kind, name, query) : all(place, kind, query)),
 }));
