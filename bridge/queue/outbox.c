@@ -8,6 +8,7 @@
 #include "bridge/queue/sink_loss.h"
 #include "bridge/sql/record.h"
 #include "broker/core/receipts/sync_pace.h"
+#include "broker/core/receipts/hold.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
@@ -227,6 +228,8 @@ enum sink_outcome sink_put_of_rule(struct worker *w, struct sink *s, const char 
         return SINK_TOO_LARGE;
     }
     sink_count(&s->received, 1);
+    if (w->hold && !s->is_rule_input)
+        hold_note_receiver(w);
     /* A numbered record never waits: the queue would take it for a repetition once a later one has overtaken it.
      * Neither does one of a site or a repair, which is no repetition of a client. */
     if (origin.producer || (origin.source.id && !source_is_direct_publisher(origin.source)) ||

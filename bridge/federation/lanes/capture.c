@@ -334,6 +334,7 @@ static void append_record(struct worker *w, struct publish_request *r, struct me
         if (item.lanes.len < TARGETS_MAX_BYTES)    /* only a shard's last item can take the receipt */
             add_receipt(&item, r, m, shard);
         submit(w, shard, &item, r, local.parts_bytes ? m : NULL);
+        hold_note_receiver(w);
     }
     (void)sync_pace_set(pace);
 }

@@ -11,6 +11,7 @@
 struct hold {
     unsigned parties;    /* hold_then() is one */
     bool     lost;
+    bool    *has_receiver; /* NULL: it is not watched */
     void (*told)(void *arg, bool stored);
     void *arg;
 };
@@ -46,6 +47,25 @@ struct hold *hold_join(struct worker *w)
     }
     w->hold->parties++;
     return w->hold;
+}
+
+void hold_watch_receivers(struct worker *w, bool *has_receiver)
+{
+    assert(w->holding && !w->hold);
+    w->hold = mem_alloc(sizeof(*w->hold));
+    *w->hold = (struct hold){ .parties = 1, .has_receiver = has_receiver };
+    *has_receiver = false;
+}
+
+bool hold_is_watched(const struct worker *w)
+{
+    return w->hold && w->hold->has_receiver;
+}
+
+void hold_note_receiver(struct worker *w)
+{
+    if (hold_is_watched(w))
+        *w->hold->has_receiver = true;
 }
 
 void hold_leave(struct hold *h, bool stored)

@@ -31,5 +31,13 @@ struct pending_ack *hold_join_as_ack(struct worker *w);
 /* stored false: it will never be, or nobody knows: the node stops. */
 void hold_leave(struct hold *h, bool stored);
 
+/* After hold_open(): *has_receiver becomes true if the message, or a rule's result, is stored for a durable session, a stream, a
+ * queue, a link or an action. That a hold was joined does not show this, because markers and the input of windows join too.
+ * The flag must be valid until told() is called. hold_close() then never returns NULL. */
+void hold_watch_receivers(struct worker *w, bool *has_receiver);
+bool hold_is_watched(const struct worker *w);
+/* For what has just joined. */
+void hold_note_receiver(struct worker *w);
+
 /* told NULL: nobody is interested any more. */
 void hold_then(struct hold *h, void (*told)(void *arg, bool stored), void *arg);
