@@ -45,13 +45,16 @@ struct broker *admin_broker(struct admin *a);
 /* A request to the REST API from within, as the owner of the node: "GET", "/users", a body or NULL. Returns the status;
  * `answer` gets the body. Thread: a handler. */
 int admin_request(struct admin *a, const char *method, const char *path, const json_t *body, struct buffer *answer);
-/* A GET from within that asks no other node. */
-int admin_get_here(struct admin *a, const char *path, struct buffer *answer);
-/* What the other nodes say to words of `mainspring ctl` that end with --json: [document, ...]; `missing` gets the names of
- * those that do not answer. NULL: there are no others. Thread: a handler. */
-json_t *admin_command_elsewhere(struct admin *a, const json_t *words, json_t *missing);
-/* admin_config.reload with its checks. Thread: main. */
-enum status admin_reload_checked(struct admin *a);
+
+struct command_request {
+    const json_t *words; /* of the command */
+    const char   *method, *path;
+    const json_t *body;   /* may be NULL */
+    bool          here;   /* no other node is asked */
+    json_t       *silent; /* an array that gets the names of the nodes that do not answer; may be NULL */
+};
+/* As admin_request(), for a command of `mainspring ctl`. */
+int admin_command_request(struct admin *a, const struct command_request *q, struct buffer *answer);
 /* Runs fn(arg) on main's thread, which owns listeners and configuration, and waits for it. False: the node stops, and
  * it was not run. Thread: a handler. */
 MUST_USE bool admin_on_main(struct admin *a, void (*fn)(void *arg), void *arg);

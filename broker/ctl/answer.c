@@ -47,10 +47,6 @@ static void conclude(const struct ctl_command *command, const struct ctl_request
         buffer_printf(&reply->text, "%.*sNothing was changed.\n", VIEW_ARG(buffer_view(&reply->consequences)));
     else if (command->run == ctl_conf_load || (command->run == ctl_conf_apply && !r->json))
         ctl_warn_of_overrides(r, reply);
-    else if (command->run == ctl_acl_explain)
-        ctl_acl_explain_elsewhere(r, reply);
-    else
-        ctl_change_elsewhere(command, r, reply);
 }
 
 void ctl_answer(struct admin *admin, struct view words, struct ctl_reply *reply)
@@ -104,6 +100,7 @@ static bool run_while_starting(struct ctl_request *r, struct ctl_reply *reply)
     if (command && command->run == ctl_cluster_force_leave)
         return force_leave_while_starting(r, reply);
     if (command && (command->run == ctl_log_set_level || command->run == ctl_log_components)) {
+        r->here = true;
         command->run(r, reply);
         return true;
     }

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <time.h>
 
+#include "broker/admin/access/node_path.h"
 #include "broker/ctl/command_fleet.h"
 #include "broker/ctl/doctor.h"
-#include "broker/feature/banned.h"
 #include "broker/inspect/inspect.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -28,6 +28,19 @@ void ctl_refuse_word(struct ctl_reply *reply, const char *word)
 {
     buffer_printf(&reply->text, "Error: this command does not take \"%.100s\"; nothing was changed.\n", word);
     reply->exit_code = 1;
+}
+
+bool ctl_path_is_usable(struct ctl_reply *reply, const char *path, bool to_create)
+{
+    struct buffer why = { 0 };
+    bool          is_usable = node_path_is_usable(path, to_create, &why);
+
+    if (!is_usable) {
+        buffer_printf(&reply->text, "Error: %.*s\n", VIEW_ARG(buffer_view(&why)));
+        reply->exit_code = 1;
+    }
+    buffer_fini(&why);
+    return is_usable;
 }
 
 /* Names come from clients: what would break the line or steer the terminal is shown as '?'. */
@@ -258,24 +271,33 @@ static void run_banned_list(const struct ctl_request *r, struct ctl_reply *reply
 static const char not_confirmed[] =
     "Error: no majority of nodes has confirmed the change. Check `ctl cluster nodes`, then `ctl banned list`.";
 
-/* Unlike POST /banned, it replaces an earlier ban. */
 static void run_banned_add(const struct ctl_request *r, struct ctl_reply *reply)
 {
     const char *seconds = r->arg_count > 2 ? r->args[2] : "0";
     char       *end;
-    uint64_t    for_s = strtoull(seconds, &end, 10);
-    enum status st;
+    uint64_t    for_s = min_u64(strtoull(seconds, &end, 10), INT64_MAX / 2);
+    json_t     *ban = json_pack("{s:s, s:s, s:s}", "as", r->args[0], "who", r->args[1], "by", "ctl"), *answer = NULL;
+    json_int_t  now_s;
+    int         status = 400;
 
-    if (!ctl_preview(r, reply, "POST", json_pack("{s:s, s:s}", "as", r->args[0], "who", r->args[1]), "/banned"))
+    if (!ctl_preview(r, reply, "POST", json_incref(ban), "/banned")) {
+        json_decref(ban);
         return;
-    st = *end || end == seconds ? ST_INVALID : banned_say(r->broker, r->args[0], r->args[1], for_s);
-    if (st == ST_OK)
+    }
+    now_s = (json_int_t)(clock_unix_ms() / 1000);
+    if (for_s > 0)
+        (void)json_object_update_new(ban, json_pack("{s:I, s:I}", "at", now_s, "until", now_s + (json_int_t)for_s));
+    if (!*end && end != seconds)
+        status = ctl_rest_status(r, &answer, "POST", json_incref(ban), "/banned");
+    if (status == 200)
         buffer_printf(&reply->text, "ok\n");
-    else if (st == ST_INVALID)
+    else if (status == 400)
         ctl_fail(reply, "Error: wants clientid|username|peerhost|clientid_re|username_re|peerhost_net, "
                         "a value of that kind, and seconds.");
     else
-        ctl_fail(reply, st == ST_LIMIT ? "Error: there are too many bans." : not_confirmed);
+        ctl_fail(reply, status == status_http(ST_LIMIT) ? "Error: there are too many bans." : not_confirmed);
+    json_decref(answer);
+    json_decref(ban);
 }
 
 static void run_banned_delete(const struct ctl_request *r, struct ctl_reply *reply)
@@ -319,9 +341,9 @@ static const struct ctl_command commands[] = {
     { "exclusive list",     "",            "List exclusive topics and their holders", 0, 0, false, ctl_exclusive_list },
     { "exclusive delete",   "<topic>",     "Release an exclusive topic for other clients",  1, 1, false, ctl_exclusive_delete },
     { "listeners",          "",            "List listeners and their connection counts",   0, 0, false, ctl_listeners },
-    { "listeners start",    "<type:name>", "Start accepting connections",            1, 1, true,  ctl_listeners_start },
-    { "listeners stop",     "<type:name>", "Stop accepting connections; clients stay connected", 1, 1, true,  ctl_listeners_stop },
-    { "listeners restart",  "<type:name>", "Reopen a listener and disconnect its clients", 1, 1, true, ctl_listeners_restart },
+    { "listeners start",    "<type:name>", "Start accepting connections",            1, 1, false, ctl_listeners_start },
+    { "listeners stop",     "<type:name>", "Stop accepting connections; clients stay connected", 1, 1, false, ctl_listeners_stop },
+    { "listeners restart",  "<type:name>", "Reopen a listener and disconnect its clients", 1, 1, false, ctl_listeners_restart },
     { "listeners enable",   "<type:name> true|false", "Start or stop a listener, persistently", 2, 2, true, ctl_listeners_enable },
     { "conf show",          "[<key>]",     "Show a setting or section, or all changed settings", 0, 1, true, ctl_conf_show },
     { "conf show_keys",     "",            "List the top-level sections",            0, 0, true,  ctl_conf_show_keys },
@@ -332,8 +354,8 @@ static const struct ctl_command commands[] = {
     { "conf plan",          "[--prune] <file>", "Show what `conf apply` would add, change and remove", 1, 2, true, ctl_conf_plan },
     { "conf apply",         "[--prune] <file>", "Apply a file as one change; --prune removes what it omits", 1, 2, true, ctl_conf_apply },
     { "conf remove",        "<key>",       "Remove the run-time override of a setting",    1, 1, true,  ctl_conf_remove },
-    { "conf reload",        "[--merge|--replace]",            "Reload the configuration files, like SIGHUP",  0, 1, true,  ctl_conf_reload },
-    { "pem_cache clean",    "all",         "Reload certificates, as conf reload does", 1, 2, true, ctl_certificates_reload },
+    { "conf reload",        "[--merge|--replace]",            "Reload the configuration files, like SIGHUP",  0, 1, false, ctl_conf_reload },
+    { "pem_cache clean",    "all",         "Reload certificates, as conf reload does", 1, 2, false, ctl_certificates_reload },
     { "cluster status",     "",            "List running and stopped nodes",  0, 0, false, ctl_cluster_status },
     { "cluster nodes",      "",            "Show each node's led groups, clients, lag, clock offset and version", 0, 0, false, ctl_cluster_nodes },
     { "cluster can-stop",   "[<node>] [--wait] [--timeout <s>]", "Exit with 0 if every group keeps its majority without the node", 0, 4, false, ctl_cluster_can_stop },
@@ -383,7 +405,7 @@ static const struct ctl_command commands[] = {
     { "acl explain", "<what> <topic> ...",
       "Show whether a client may publish or subscribe, and which rule decides; describe it with --client, --username, "
       "--ip (default 127.0.0.1), --cert FILE, --cn, --subject, --listener, --zone",
-      2, 24, true, ctl_acl_explain },
+      2, 24, false, ctl_acl_explain },
     { "banned list",        "",            "List bans",              0, 0, false, run_banned_list },
     { "banned add",         "<as> <who> [<s>] [--dry-run]", "Add a ban, e.g. clientid plc7 600; permanent without seconds", 2, 3, false, run_banned_add },
     { "banned delete",      "<as> <who>",  "Delete a ban",             2, 2, false, run_banned_delete },

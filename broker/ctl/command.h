@@ -74,6 +74,8 @@ const struct ctl_command *ctl_commands(size_t *count);
 void ctl_fail(struct ctl_reply *reply, const char *text);
 /* The same, for a word that the command does not know. */
 void ctl_refuse_word(struct ctl_reply *reply, const char *word);
+/* Fails the reply if the node may not read `path`, or may not create it. */
+MUST_USE bool ctl_path_is_usable(struct ctl_reply *reply, const char *path, bool to_create);
 /* Wraps a text that is not JSON as { "ok": true, "text": "..." }. */
 void ctl_make_json(struct ctl_reply *reply);
 /* Takes over the document. */
@@ -88,20 +90,6 @@ void ctl_print_rows(const struct ctl_request *r, struct ctl_reply *reply, json_t
 void ctl_print_node(struct buffer *out, const json_t *row);
 /* Removes from such a document the rows that have the names of an earlier one. */
 void ctl_remove_repeated_rows(json_t *document);
-
-/* ---- other_nodes.c ---- */
-
-#define CTL_PARTIAL_CHANGE "Error: not every node has made the change. Repeat it with --here on the nodes named above."
-
-/* What the others answer to the same words, the caller's; NULL: nobody is asked. The reply names who does not answer. */
-json_t *ctl_ask_others(const struct ctl_request *r, struct ctl_reply *reply);
-/* Adds the rows of the other nodes to a document of this one, and returns it. */
-json_t *ctl_gather(const struct ctl_request *r, json_t *document);
-/* The same for what each node has for itself: rows of others have the name of their `node`, and in JSON all. */
-json_t *ctl_gather_own(const struct ctl_request *r, json_t *document);
-/* After a command has succeeded here: if it is one that all nodes run, the others run it. It fails if one refuses or does not
- * answer; the rest keep the change. */
-void ctl_change_elsewhere(const struct ctl_command *command, const struct ctl_request *r, struct ctl_reply *reply);
 
 /* ---- rest.c ---- */
 
@@ -119,6 +107,32 @@ void ctl_rest_fail(struct ctl_reply *reply, int status, const json_t *answer);
  * run, and ends here. */
 MUST_USE bool ctl_preview(const struct ctl_request *r, struct ctl_reply *reply, const char *method, json_t *body,
                           const char *path, ...) PRINTF_LIKE(5, 6);
+
+/* As ctl_rest_status(), on all nodes unless r->here. `out` gets a line for each node that does not answer. */
+int ctl_rest_nodes(const struct ctl_request *r, struct buffer *out, json_t **answer, const char *method, json_t *body,
+                   const char *path, ...) PRINTF_LIKE(6, 7);
+
+#define CTL_PARTIAL_CHANGE "Error: not every node has made the change. Repeat it with --here on the nodes named above."
+
+/* Prints a node's { code, message }. */
+typedef void ctl_explain_fn(const struct ctl_request *r, const json_t *error, struct buffer *out);
+ctl_explain_fn ctl_explain_error;
+
+/* A change that each node makes for itself. */
+struct ctl_change {
+    const char     *method, *path;
+    json_t         *body;    /* taken over */
+    ctl_explain_fn *explain; /* NULL: ctl_explain_error() */
+    bool            others_may_fail;
+};
+/* The reply has the text for success already; a failure on this node replaces it, and its HTTP status is returned. Else 200. The
+ * command fails, too, if another node refuses or does not answer; the rest keep the change. */
+int ctl_change(const struct ctl_request *r, struct ctl_reply *reply, const struct ctl_change *change);
+/* The same for the path FOLDER/first argument/VERB. The argument must not be empty; `verb` may be. */
+void ctl_change_named(const struct ctl_request *r, struct ctl_reply *reply, const char *method, const char *folder,
+                      const char *verb, ctl_explain_fn *explain);
+/* As ctl_list(), of what each node has for itself. This node's rows name their `node` only with --json. */
+json_t *ctl_list_by_node(const struct ctl_request *r, struct ctl_reply *reply, const char *path);
 
 /* A list that the API has in pages. */
 struct ctl_listing {
@@ -145,8 +159,6 @@ ctl_run_fn ctl_topics_list, ctl_topics_show, ctl_exclusive_list, ctl_exclusive_d
 
 ctl_run_fn ctl_admit, ctl_admitted_list, ctl_admitted_set, ctl_admitted_remove;
 ctl_run_fn ctl_diagnose, ctl_refusals, ctl_acl_explain;
-/* Replaces the reply of ctl_acl_explain() by that of the node to which the client is connected. Thread: not main. */
-ctl_run_fn ctl_acl_explain_elsewhere;
 
 /* ---- command_data.c ---- */
 

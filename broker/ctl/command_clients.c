@@ -2,7 +2,6 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/core/routing/exclusive.h"
 #include "broker/ctl/command.h"
 #include "broker/inspect/inspect.h"
 #include "broker/lib/base/clock.h"
@@ -364,29 +363,18 @@ static void exclusive_line(struct buffer *out, json_t *row)
 
 void ctl_exclusive_list(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    ctl_print_rows(r, reply, ctl_gather_own(r, inspect_exclusive()), "No topics.", exclusive_line);
+    ctl_print_rows(r, reply, ctl_list_by_node(r, reply, "/ctl/exclusive_topics"), "No topics.", exclusive_line);
 }
 
-static bool forgotten_elsewhere(const struct ctl_request *r, struct ctl_reply *reply)
-{
-    json_t *answers = ctl_ask_others(r, reply);
-    bool    forgotten = false;
-    size_t  i;
-    json_t *one;
-
-    json_array_foreach(answers, i, one)
-        forgotten |= json_is_true(json_object_get(one, "ok"));
-    json_decref(answers);
-    return forgotten;
-}
-
-/* Each node knows the holders that are its own. */
 void ctl_exclusive_delete(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    bool here = exclusive_forget(view_of(r->args[0]));
+    json_t *answer;
+    int     status = ctl_rest_nodes(r, &reply->text, &answer, "DELETE", json_pack("{s:s}", "topic", r->args[0]),
+                                    "/ctl/exclusive_topics");
 
-    if (forgotten_elsewhere(r, reply) || here)
+    if (status == 200)
         buffer_printf(&reply->text, "ok\n");
     else
-        ctl_fail(reply, "Not Found.");
+        ctl_rest_fail(reply, status, answer);
+    json_decref(answer);
 }

@@ -9,7 +9,6 @@
 #include "broker/admin/settings/settings.h"
 #include "broker/core/node/pending_restart.h"
 #include "broker/ctl/command.h"
-#include "broker/ctl/node_path.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/file_io.h"
@@ -440,41 +439,29 @@ static void print_reload_warning(const struct alarm *a, void *text)
     }
 }
 
-static void print_reload_error(const struct alarm *a, void *text)
+/* Of this node's files. */
+static void reload(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    if (strcmp(a->name, "reload_failed") == 0)
-        buffer_printf(text, "%s\n", a->message);
-}
+    struct ctl_request here = *r;
+    struct conf       *before = broker_conf(r->broker), *after;
+    json_t            *hidden = json_object();
+    size_t             were_hidden;
 
-/* Returns whether it has hidden a stored setting that was in force before. */
-static bool reload(const struct ctl_request *r, struct ctl_reply *reply)
-{
-    struct conf *before = broker_conf(r->broker), *after;
-    json_t      *hidden = json_object();
-    size_t       were_hidden;
-    bool         hides_more;
-    enum status  st;
-
+    here.here = true;
     alarms_each(true, note_hidden, hidden);
     were_hidden = json_object_size(hidden);
-    st = admin_reload_checked(r->admin);
-    after = broker_conf(r->broker);
-    alarms_each(true, note_hidden, hidden);
-    hides_more = json_object_size(hidden) > were_hidden;
-    if (st == ST_OK) {
-        buffer_printf(&reply->text, hides_more ? "Reloaded, but one setting hides another.\n" : "ok\n");
+    if (ctl_change(&here, reply, &(struct ctl_change){ .method = "POST", .path = "/ctl/reload" }) == 200) {
+        after = broker_conf(r->broker);
+        alarms_each(true, note_hidden, hidden);
+        reply->exit_code = json_object_size(hidden) > were_hidden;
+        buffer_printf(&reply->text, reply->exit_code ? "Reloaded, but one setting hides another.\n" : "ok\n");
         (void)conf_diff(before, after, name_restart_key, &reply->text);
         print_warnings(r, reply);
         alarms_each(true, print_reload_warning, &reply->text);
-    } else {
-        buffer_printf(&reply->text, "Error: %s; the previous configuration stays in force.\n", status_text(st));
-        alarms_each(true, print_reload_error, &reply->text);
-        reply->exit_code = 1;
+        conf_unref(after);
     }
     json_decref(hidden);
     conf_unref(before);
-    conf_unref(after);
-    return hides_more;
 }
 
 /* `--merge` and `--replace` are EMQX's: here the files are read as at the start. */
@@ -482,20 +469,18 @@ void ctl_conf_reload(const struct ctl_request *r, struct ctl_reply *reply)
 {
     if (r->arg_count > 0 && !conf_key_is_listed("--merge --replace", r->args[0]))
         ctl_refuse_word(reply, r->args[0]);
-    else if (reload(r, reply))
-        reply->exit_code = 1;
+    else
+        reload(r, reply);
 }
 
 /* Hooks of whoever renews certificates say it to EMQX. */
 void ctl_certificates_reload(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    if (strcmp(r->args[0], r->arg_count == 1 ? "all" : "node") != 0)
+    if (strcmp(r->args[0], r->arg_count == 1 ? "all" : "node") != 0) {
         ctl_refuse_word(reply, r->args[r->arg_count - 1]);
-    else
-        (void)reload(r, reply);
-    if (reply->exit_code != 0)
         return;
-    buffer_clear(&reply->text);
+    }
     buffer_printf(&reply->text, "PEM cache clean OK\n");
-    alarms_each(true, print_reload_warning, &reply->text);
+    if (ctl_change(r, reply, &(struct ctl_change){ .method = "POST", .path = "/ctl/reload" }) == 200)
+        alarms_each(true, print_reload_warning, &reply->text);
 }

@@ -10,7 +10,6 @@
 #include "broker/backup/node_backup.h"
 #include "broker/core/durable/backlogs.h"
 #include "broker/ctl/command.h"
-#include "broker/ctl/node_path.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/data_error.h"

@@ -2,8 +2,6 @@
 #include <stdlib.h>
 
 #include "broker/ctl/command.h"
-#include "broker/ctl/node_path.h"
-#include "broker/inspect/explain.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/log_fields.h"
 #include "broker/lib/base/text/url.h"
@@ -126,48 +124,23 @@ void ctl_refusals(const struct ctl_request *r, struct ctl_reply *reply)
 
 void ctl_acl_explain(const struct ctl_request *r, struct ctl_reply *reply)
 {
+    json_t     *words, *answer;
+    struct view text;
+
     for (size_t i = 1; i < r->arg_count; i++) {
         bool is_file = strcmp(r->args[i - 1], "--cert") == 0 || strcmp(r->args[i - 1], "--file") == 0;
 
         if (is_file && r->args[i][0] == '/' && !ctl_path_is_usable(reply, r->args[i], false))
             return;
     }
-    if (explain_access(r->broker, r->args, r->arg_count, &reply->text) != ST_OK)
-        reply->exit_code = 1;
-}
-
-/* Whether a node's answer to `acl explain` begins by saying that the client of --client is not connected to it. */
-static bool lacks_client(const struct ctl_request *r, struct view answer)
-{
-    for (size_t i = 1; i < r->arg_count; i++) {
-        struct view client = view_of(r->args[i]);
-
-        if (strcmp(r->args[i - 1], "--client") == 0 && view_starts_with(answer, client))
-            return view_starts_with(view_skip(answer, client.len), VIEW(" is not connected: "));
-    }
-    return false;
-}
-
-void ctl_acl_explain_elsewhere(const struct ctl_request *r, struct ctl_reply *reply)
-{
-    struct ctl_reply silent_nodes = { 0 };
-    json_t          *answers, *one;
-    size_t           i;
-
-    if (!lacks_client(r, buffer_view(&reply->text)))
-        return;
-    answers = ctl_ask_others(r, &silent_nodes);
-    buffer_append_view(&silent_nodes.text, buffer_view(&reply->text));    /* the verdict stays the last line */
-    buffer_fini(&reply->text);
-    reply->text = silent_nodes.text;
-    json_array_foreach(answers, i, one) {
-        const char *text = json_text_at(one, "text");
-
-        if (json_is_true(json_object_get(one, "ok")) && !lacks_client(r, view_of(text))) {
-            buffer_clear(&reply->text);
-            buffer_printf(&reply->text, "%s\n", text);
-            break;
-        }
-    }
-    json_decref(answers);
+    words = json_array();
+    for (size_t i = 0; i < r->arg_count; i++)
+        (void)json_array_append_new(words, json_string(r->args[i]));
+    reply->exit_code = ctl_rest_nodes(r, &reply->text, &answer, "POST", words, "/ctl/access_explanation") != 200;
+    text = json_view_at(answer, "text");
+    if (text.len > 0)
+        buffer_printf(&reply->text, "%s%s", text.p, text.p[text.len - 1] == '\n' ? "" : "\n");
+    else
+        ctl_explain_error(r, answer, &reply->text);
+    json_decref(answer);
 }

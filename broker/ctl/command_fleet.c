@@ -6,7 +6,6 @@
 #include <stdlib.h>
 #include <time.h>
 
-#include "broker/ctl/node_path.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/base/csv.h"
 #include "broker/lib/base/text/rfc3339.h"

@@ -1,10 +1,9 @@
-/* command_listeners.c - the commands about listeners, which are main's. */
+/* command_listeners.c - the commands about listeners. */
 #include <stdlib.h>
 
-#include "broker/admin/settings/listener_check.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/ctl/command.h"
-#include "broker/inspect/inspect.h"
+#include "broker/lib/expr/json_text.h"
 #include "conf/settings/cluster_file.h"
 
 static void listener_lines(struct buffer *out, json_t *row)
@@ -24,89 +23,53 @@ static void listener_lines(struct buffer *out, json_t *row)
     }
 }
 
-struct listing {
-    struct broker *broker;
-    json_t        *document;
-};
-
-static void list_own(void *arg)
-{
-    struct listing *l = arg;
-
-    l->document = inspect_listeners(l->broker);
-}
-
-/* Main has this node's, and cannot wait for the others. */
 void ctl_listeners(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    struct listing own = { .broker = r->broker };
-
-    if (admin_on_main(r->admin, list_own, &own))
-        ctl_print_rows(r, reply, ctl_gather_own(r, own.document), "No listeners.", listener_lines);
-    else
-        ctl_fail(reply, "Error: the node is stopping.");
+    ctl_print_rows(r, reply, ctl_list_by_node(r, reply, "/ctl/listeners"), "No listeners.", listener_lines);
 }
 
-static const char *listener_failure(enum status st)
+static void explain_failure(const struct ctl_request *r, const json_t *error, struct buffer *out)
 {
-    return st == ST_EXISTS      ? "already running"
-           : st == ST_NOT_FOUND ? "not found, or not running"
-           : st == ST_INVALID   ? "no usable certificate"
-                                : status_text(st);
+    const char *id = r->args[0], *code = json_text_at(error, "code"), *why = json_text_at(error, "message");
+    bool        is_checked = strcmp(code, "PRECONDITION_FAILED") == 0;
+
+    if (strcmp(code, "ALREADY_EXISTS") == 0)
+        why = "already running";
+    else if (strcmp(code, "NOT_FOUND") == 0 || strcmp(code, "BAD_LISTENER_ID") == 0)
+        why = "not found, or not running";
+    else if (strcmp(code, "BAD_REQUEST") == 0 && view_starts_with(view_of(why), view_of(id)))
+        why += strlen(id) + strspn(why + strlen(id), ": ");
+    buffer_printf(out, "Failed to %s %s listener: %s\n%s", r->words[1], id, why,
+                  is_checked ? "Error: nothing was changed.\n" : "");
 }
 
-typedef enum status listener_fn(struct broker *b, enum conf_listener_type type, const char *name);
-
-static bool all_nodes_can(const struct ctl_request *r, struct ctl_reply *reply, const char *verb)
+static void change_listener(const struct ctl_request *r, struct ctl_reply *reply, const char *done)
 {
-    struct buffer why = { 0 };
-    bool          can = listener_check_everywhere(r->broker, verb, r->args[0], &why) == ST_OK;
-
-    if (!can) {
-        buffer_printf(&reply->text, "Failed to %s %s listener: %.*s\n", verb, r->args[0], VIEW_ARG(buffer_view(&why)));
-        ctl_fail(reply, "Error: nothing was changed.");
-    }
-    buffer_fini(&why);
-    return can;
-}
-
-static void change_listener(const struct ctl_request *r, struct ctl_reply *reply, listener_fn *fn, const char *verb,
-                            const char *done)
-{
-    const char             *id = r->args[0];
-    enum status             st;
     enum conf_listener_type type;
     const char             *name;
 
-    if (!conf_listener_parse(id, &type, &name)) {
-        buffer_printf(&reply->text, "Invalid listener: %s\n", id);
+    if (!conf_listener_parse(r->args[0], &type, &name)) {
+        buffer_printf(&reply->text, "Invalid listener: %s\n", r->args[0]);
         reply->exit_code = 1;
         return;
     }
-    if (!r->here && !all_nodes_can(r, reply, verb))
-        return;
-    st = fn(r->broker, type, name);
-    if (st == ST_OK) {
-        buffer_printf(&reply->text, "%s %s listener successfully.\n", done, id);
-        return;
-    }
-    buffer_printf(&reply->text, "Failed to %s %s listener: %s\n", verb, id, listener_failure(st));
-    reply->exit_code = 1;
+    buffer_printf(&reply->text, "%s %s listener successfully.\n", done, r->args[0]);
+    ctl_change_named(r, reply, "POST", "/listeners", r->words[1], explain_failure);
 }
 
 void ctl_listeners_start(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    change_listener(r, reply, broker_listener_start, "start", "Started");
+    change_listener(r, reply, "Started");
 }
 
 void ctl_listeners_stop(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    change_listener(r, reply, broker_listener_stop, "stop", "Stop");
+    change_listener(r, reply, "Stop");
 }
 
 void ctl_listeners_restart(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    change_listener(r, reply, broker_listener_restart, "restart", "Restarted");
+    change_listener(r, reply, "Restarted");
 }
 
 /* Kept, as EMQX does; `start` and `stop` hold until the node ends. */

@@ -1,15 +1,12 @@
 /* command_watch.c - the commands about what happens on the node: alarms, traces, the log. */
-#include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "broker/ctl/command.h"
 #include "broker/ctl/descriptor.h"
-#include "broker/ctl/node_path.h"
-#include "broker/feature/monitoring/trace.h"
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/file.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
 #include "conf/settings/hocon/edit.h"
 
 static void put_field(struct buffer *out, const json_t *row, const char *key)
@@ -100,51 +97,49 @@ static void line_named_trace(struct buffer *out, json_t *row)
 
 void ctl_trace_list(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    ctl_print_rows(r, reply, ctl_gather_own(r, json_pack("{s:o}", "data", trace_list(NULL))), "Trace is empty", line_trace);
+    ctl_print_rows(r, reply, ctl_list_by_node(r, reply, "/ctl/traces"), "Trace is empty", line_trace);
 }
 
 void ctl_traces_list(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *document = ctl_gather(r, json_pack("{s:o}", "data", trace_list(NULL)));
+    json_t *document = ctl_list_by_node(r, reply, "/ctl/traces"), *row;
+    size_t  i;
 
+    json_array_foreach(json_object_get(document, "data"), i, row)
+        (void)json_object_del(row, "node");
     ctl_remove_repeated_rows(document);
     ctl_print_rows(r, reply, document, "Trace is empty", line_named_trace);
 }
 
-static void print_outcome(struct ctl_reply *reply, enum status st, const char *done, const char *type,
-                          const char *value)
+/* "trace topic a/#", as the answers of the commands begin. */
+static void name_trace(const struct ctl_request *r, struct buffer *out)
 {
-    if (st == ST_OK) {
-        buffer_printf(&reply->text, "%s %s %s successfully\n", done, type, value);
-        return;
-    }
-    buffer_printf(&reply->text, "[error] %s %s %s: %s\n", done, type, value,
-                  st == ST_EXISTS    ? "there is such a trace already"
-                  : st == ST_INVALID
-                      ? "wants client|topic|ip_address|ruleid, a value of that kind, and a name of letters and digits"
-                      : status_text(st));
-    reply->exit_code = status_exit_code(st);
+    bool is_named = strcmp(r->words[0], "traces") == 0;
+
+    buffer_printf(out, "%s %s %s", strcmp(r->words[1], "stop") == 0 ? "stop tracing" : "trace", r->args[is_named],
+                  r->args[is_named + 1]);
 }
 
-static bool node_can_append(struct ctl_reply *reply, const char *path)
+static void explain_trace_failure(const struct ctl_request *r, const json_t *error, struct buffer *out)
 {
-    bool is_new = !file_exists(path);
-    char folder[FILE_PATH_MAX];
-
-    if (path[0] != '/') {
-        ctl_fail(reply, "Error: the path must be absolute.");
-        return false;
+    if (strcmp(json_text_at(error, "code"), "FORBIDDEN") == 0) {
+        ctl_explain_error(r, error, out);
+        return;
     }
-    if (!ctl_path_is_usable(reply, path, is_new))
-        return false;
-    file_parent(path, folder);
-    if (file_exists(file_join(path, ".").text))
-        errno = EISDIR;
-    else if (access(is_new ? folder : path, W_OK) == 0)
-        return true;
-    buffer_printf(&reply->text, "Error: the node cannot write %s: %s. ", path, strerror(errno));
-    ctl_fail(reply, CTL_PATH_ADVICE ".");
-    return false;
+    buffer_printf(out, "[error] ");
+    name_trace(r, out);
+    buffer_printf(out, ": %s\n", json_text_at(error, "message"));
+}
+
+/* Takes over `body`. A file that ctl has opened reaches only this node. */
+static void change_trace(const struct ctl_request *r, struct ctl_reply *reply, const char *method, json_t *body)
+{
+    struct ctl_change change = { method, "/ctl/traces", body, explain_trace_failure, json_object_get(body, "descriptor") };
+
+    name_trace(r, &reply->text);
+    buffer_printf(&reply->text, " successfully\n");
+    if (ctl_change(r, reply, &change) == status_http(ST_INVALID))
+        reply->exit_code = status_exit_code(ST_INVALID);
 }
 
 /* The words behind the first three are a format, a level or a number of seconds. False: the reply names another one. */
@@ -171,16 +166,16 @@ void ctl_trace_start(const struct ctl_request *r, struct ctl_reply *reply)
     bool json = r->arg_count > 3 && strcmp(r->args[r->arg_count - 1], "json") == 0;
     int  fd = r->arg_count > 3 ? ctl_descriptor_fetch(r->broker->data_dir, r->args[3]) : -1;
 
-    if (check_trace_words(r, reply) && (fd >= 0 || node_can_append(reply, r->args[2])))
-        print_outcome(reply, trace_say(NULL, r->args[0], r->args[1], r->args[2], fd, 0, json), "trace", r->args[0],
-                      r->args[1]);
+    if (check_trace_words(r, reply))
+        change_trace(r, reply, "POST", json_pack("{s:s, s:s, s:s, s:b, s:o*}", "type", r->args[0], "value", r->args[1], "path",
+                                                 r->args[2], "json", json, "descriptor", fd >= 0 ? json_integer(fd) : NULL));
     if (fd >= 0)
         (void)close(fd);
 }
 
 void ctl_trace_stop(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    print_outcome(reply, trace_unsay(r->args[0], r->args[1]), "stop tracing", r->args[0], r->args[1]);
+    change_trace(r, reply, "DELETE", json_pack("{s:s, s:s}", "type", r->args[0], "value", r->args[1]));
 }
 
 /* traces start <name> <type> <value> [seconds] [text|json] */
@@ -189,81 +184,53 @@ void ctl_traces_start(const struct ctl_request *r, struct ctl_reply *reply)
     bool     json = r->arg_count > 3 && strcmp(r->args[r->arg_count - 1], "json") == 0;
     uint64_t for_s = r->arg_count > 3 ? strtoull(r->args[3], NULL, 10) : 0;
 
-    if (!check_trace_words(r, reply))
-        return;
-    print_outcome(reply, trace_say(r->args[0], r->args[1], r->args[2], NULL, -1, for_s ? for_s : 1800, json), "trace",
-                  r->args[1], r->args[2]);
+    if (check_trace_words(r, reply))
+        change_trace(r, reply, "POST", json_pack("{s:s, s:s, s:s, s:b, s:I}", "name", r->args[0], "type", r->args[1], "value",
+                                                 r->args[2], "json", json, "seconds", (json_int_t)(for_s ? min_u64(for_s, UINT32_MAX) : 1800)));
 }
 
-static void print_named(struct ctl_reply *reply, enum status st)
+static void change_named_trace(const struct ctl_request *r, struct ctl_reply *reply, const char *method,
+                               const char *verb)
 {
-    if (st == ST_OK)
-        buffer_printf(&reply->text, "ok\n");
-    else
+    if (!*r->args[0]) {
         ctl_fail(reply, "Not Found.");
+        return;
+    }
+    buffer_printf(&reply->text, "ok\n");
+    ctl_change_named(r, reply, method, "/trace", verb, NULL);
 }
 
 void ctl_traces_stop(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    print_named(reply, trace_end(r->args[0]));
+    change_named_trace(r, reply, "PUT", "stop");
 }
 
 void ctl_traces_delete(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    print_named(reply, trace_delete(r->args[0]));
+    change_named_trace(r, reply, "DELETE", "");
 }
 
 /* ---- the log ---- */
 
-static bool read_level(struct ctl_reply *reply, const char *word, enum log_level *level)
+/* Takes over `body`. Prints the level by its usual name: "critical" is "error". */
+static void change_level(const struct ctl_request *r, struct ctl_reply *reply, const char *path, json_t *body)
 {
-    if (log_level_parse(view_of(word), level))
-        return true;
-    ctl_fail(reply, "Error: a level is debug, info, notice, warning, error or none.");
-    return false;
-}
-
-static void note_least_level(void *least, const struct log_sink_options *o)
-{
-    if (o->level < *(enum log_level *)least)
-        *(enum log_level *)least = o->level;
-}
-
-/* The least severe level that an output takes from some component. */
-static enum log_level primary_level(void)
-{
-    enum log_level of_sinks = LOG_OFF, least = LOG_OFF;
-
-    log_each_sink(note_least_level, &of_sinks);
-    for (unsigned i = 0; i < LOG_COMPONENTS; i++) {
-        int            own = log_get_level((enum log_component)i);
-        enum log_level level = own == LOG_UNSET ? of_sinks : (enum log_level)own;
-
-        least = level < least ? level : least;
-    }
-    return least;
-}
-
-/* Of everything, until the configuration of the log is read again. */
-void ctl_log_set_level(const struct ctl_request *r, struct ctl_reply *reply)
-{
+    const char    *word = json_text_at(body, "level");
     enum log_level level;
 
-    if (r->arg_count == 0) {
-        buffer_printf(&reply->text, "%s\n", log_level_name(primary_level()));
-        return;
-    }
-    if (!read_level(reply, r->args[0], &level))
-        return;
-    for (unsigned i = 0; i < LOG_COMPONENTS; i++)
-        log_set_level((enum log_component)i, level);
-    buffer_printf(&reply->text, "%s\n", log_level_name(level));
+    buffer_printf(&reply->text, "%s\n", log_level_parse(view_of(word), &level) ? log_level_name(level) : word);
+    (void)ctl_change(r, reply, &(struct ctl_change){ .method = "PUT", .path = path, .body = body });
 }
 
-static void add_output(void *list, const struct log_sink_options *o)
+void ctl_log_set_level(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    (void)json_array_append_new(list, json_pack("{s:s, s:s, s:s}", "id", o->name ? o->name : "", "level", log_level_name(o->level),
-                                                "destination", o->syslog ? o->syslog : o->file ? o->file : "console"));
+    json_t *answer = NULL;
+
+    if (r->arg_count > 0)
+        change_level(r, reply, "/ctl/log_level", json_pack("{s:s}", "level", r->args[0]));
+    else if (ctl_rest(r, reply, &answer, "GET", NULL, "/ctl/log_level"))
+        buffer_printf(&reply->text, "%s\n", json_text_at(answer, "level"));
+    json_decref(answer);
 }
 
 static void line_output(struct buffer *out, json_t *row)
@@ -281,22 +248,12 @@ static void line_output(struct buffer *out, json_t *row)
 
 void ctl_log_outputs(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *list = json_array();
-
-    log_each_sink(add_output, list);
-    ctl_print_rows(r, reply, ctl_gather_own(r, json_pack("{s:o}", "data", list)), "The log goes nowhere.", line_output);
+    ctl_print_rows(r, reply, ctl_list_by_node(r, reply, "/ctl/log_outputs"), "The log goes nowhere.", line_output);
 }
 
 void ctl_log_output_level(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    enum log_level level;
-
-    if (!read_level(reply, r->args[1], &level))
-        return;
-    if (log_set_sink_level(r->args[0], level))
-        buffer_printf(&reply->text, "%s\n", log_level_name(level));
-    else
-        ctl_fail(reply, "Not Found.");
+    change_level(r, reply, "/ctl/log_outputs", json_pack("{s:s, s:s}", "id", r->args[0], "level", r->args[1]));
 }
 
 static void line_component(struct buffer *out, json_t *row)
@@ -308,38 +265,12 @@ static void line_component(struct buffer *out, json_t *row)
     buffer_printf(out, "\n");
 }
 
-static void list_components(const struct ctl_request *r, struct ctl_reply *reply)
-{
-    json_t *list = json_array();
-
-    for (unsigned i = 0; i < LOG_COMPONENTS; i++) {
-        int level = log_get_level((enum log_component)i);
-
-        (void)json_array_append_new(list, json_pack("{s:s, s:s}", "component", log_component_names[i], "level",
-                                                    level == LOG_UNSET ? "default" : log_level_name((enum log_level)level)));
-    }
-    ctl_print_rows(r, reply, ctl_gather_own(r, json_pack("{s:o}", "data", list)), "", line_component);
-}
-
 /* log components [<name> <level>|default] */
 void ctl_log_components(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    enum log_level level = LOG_WARN;
-    unsigned       i = 0;
-
-    if (r->arg_count == 0) {
-        list_components(r, reply);
-        return;
-    }
-    while (i < LOG_COMPONENTS && strcmp(log_component_names[i], r->args[0]) != 0)
-        i++;
-    if (i == LOG_COMPONENTS || r->arg_count != 2) {
-        ctl_fail(reply, "Error: wants the name of a component, and a level or `default`.");
-    } else if (strcmp(r->args[1], "default") == 0) {
-        log_set_level((enum log_component)i, LOG_UNSET);
-        buffer_printf(&reply->text, "default\n");
-    } else if (read_level(reply, r->args[1], &level)) {
-        log_set_level((enum log_component)i, level);
-        buffer_printf(&reply->text, "%s\n", log_level_name(level));
-    }
+    if (r->arg_count == 0)
+        ctl_print_rows(r, reply, ctl_list_by_node(r, reply, "/ctl/log_components"), "", line_component);
+    else
+        change_level(r, reply, "/ctl/log_components",
+                     json_pack("{s:s, s:s*}", "component", r->args[0], "level", r->arg_count > 1 ? r->args[1] : NULL));
 }

@@ -55,9 +55,10 @@ void ctl_rest_fail(struct ctl_reply *reply, int status, const json_t *answer)
 
 struct request {
     const char *method;
-    json_t     *body;  /* taken over */
-    const char *query; /* follows the path; may be NULL */
-    bool        here;  /* only with GET */
+    json_t     *body;   /* taken over */
+    const char *query;  /* follows the path; may be NULL */
+    bool        here;
+    json_t     *silent; /* as in struct command_request */
 };
 
 PRINTF_LIKE(4, 0)
@@ -65,16 +66,20 @@ static int send_request(const struct ctl_request *r, struct request q, json_t **
                         va_list args)
 {
     struct buffer path = { 0 }, text = { 0 };
+    json_t       *words = json_array();
     char         *formatted;
     int           status;
 
+    for (size_t i = 0; i < r->count; i++)
+        (void)json_array_append_new(words, json_string(r->words[i]));
     if (vasprintf(&formatted, format, args) < 0)
         abort();
     buffer_printf(&path, "%s%s%c", formatted, q.query ? q.query : "", '\0');
     free(formatted);
-    status = q.here ? admin_get_here(r->admin, buffer_view(&path).p, &text)
-                    : admin_request(r->admin, q.method, buffer_view(&path).p, q.body, &text);
+    status = admin_command_request(
+        r->admin, &(struct command_request){ words, q.method, buffer_view(&path).p, q.body, q.here, q.silent }, &text);
     *answer = json_text_read(buffer_view(&text), JSON_DECODE_ANY, NULL);
+    json_decref(words);
     json_decref(q.body);
     buffer_fini(&text);
     buffer_fini(&path);
@@ -142,6 +147,101 @@ bool ctl_preview(const struct ctl_request *r, struct ctl_reply *reply, const cha
     }
     json_decref(answer);
     return !r->is_dry_run;
+}
+
+/* ---- what each node does for itself ---- */
+
+int ctl_rest_nodes(const struct ctl_request *r, struct buffer *out, json_t **answer, const char *method, json_t *body,
+                   const char *path, ...)
+{
+    struct request q = { .method = method, .body = body, .here = r->here, .silent = json_array() };
+    va_list        args;
+    int            status;
+
+    va_start(args, path);
+    status = send_request(r, q, answer, path, args);
+    va_end(args);
+    for (size_t i = 0; i < json_array_size(q.silent); i++)
+        buffer_printf(out, "Not on node %s: it does not answer\n", json_string_value(json_array_get(q.silent, i)));
+    json_decref(q.silent);
+    return status;
+}
+
+void ctl_explain_error(UNUSED const struct ctl_request *r, const json_t *error, struct buffer *out)
+{
+    if (strcmp(json_text_at(error, "code"), "NOT_FOUND") == 0)
+        buffer_printf(out, "Not Found.\n");
+    else
+        buffer_printf(out, "Error: %s\n", json_text_at(error, "message"));
+}
+
+static void print_refusals(const struct ctl_request *r, ctl_explain_fn *explain, const json_t *refusals,
+                           struct buffer *out)
+{
+    json_t *one;
+    size_t  i;
+
+    json_array_foreach(refusals, i, one) {
+        const json_t *error = json_object_get(one, "error");
+
+        buffer_printf(out, "On node %s: ", json_text_at(one, "node"));
+        if (json_object_get(error, "text"))    /* a command's output: see asks_by_command() */
+            buffer_printf(out, "%s\n", json_text_at(error, "text"));
+        else
+            explain(r, error, out);
+    }
+}
+
+int ctl_change(const struct ctl_request *r, struct ctl_reply *reply, const struct ctl_change *change)
+{
+    ctl_explain_fn *explain = change->explain ? change->explain : ctl_explain_error;
+    size_t          done_len = buffer_len(&reply->text);
+    json_t         *answer;
+    int             status = ctl_rest_nodes(r, &reply->text, &answer, change->method, change->body, "%s", change->path);
+
+    if (status >= 400 && !json_object_get(answer, "refusals")) {
+        buffer_clear(&reply->text);
+        explain(r, answer, &reply->text);
+        reply->exit_code = 1;
+    } else {
+        status = 200;
+        print_refusals(r, explain, json_object_get(answer, "refusals"), &reply->text);
+        if (buffer_len(&reply->text) > done_len && !change->others_may_fail)
+            ctl_fail(reply, CTL_PARTIAL_CHANGE);
+    }
+    json_decref(answer);
+    return status;
+}
+
+void ctl_change_named(const struct ctl_request *r, struct ctl_reply *reply, const char *method, const char *folder,
+                      const char *verb, ctl_explain_fn *explain)
+{
+    char         *name = ctl_escaped(r->args[0]);
+    struct buffer path = { 0 };
+
+    assert(*name);
+    buffer_printf(&path, "%s/%s%s%s%c", folder, name, *verb ? "/" : "", verb, '\0');
+    (void)ctl_change(r, reply, &(struct ctl_change){ method, buffer_view(&path).p, .explain = explain });
+    buffer_fini(&path);
+    free(name);
+}
+
+json_t *ctl_list_by_node(const struct ctl_request *r, struct ctl_reply *reply, const char *path)
+{
+    json_t *document, *row;
+    int     status = ctl_rest_get(r, r->here, &document, "%s", path);
+    size_t  i;
+
+    if (status != 200) {
+        ctl_rest_fail(reply, status, document);
+        json_decref(document);
+        return NULL;
+    }
+    json_array_foreach(json_object_get(document, "data"), i, row) {
+        if (!r->json && strcmp(json_text_at(row, "node"), r->broker->node_name) == 0)
+            (void)json_object_del(row, "node");
+    }
+    return document;
 }
 
 /* ---- lists in pages ---- */

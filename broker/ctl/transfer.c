@@ -10,9 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "broker/admin/access/node_path.h"
 #include "broker/ctl/command.h"
 #include "broker/ctl/descriptor.h"
-#include "broker/ctl/node_path.h"
 #include "broker/ctl/path_words.h"
 #include "broker/ctl/safe_copy.h"
 #include "broker/lib/base/clock.h"

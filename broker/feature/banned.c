@@ -629,16 +629,6 @@ json_t *banned_json(const struct ban *ban)
                      time_text(ban->until_s));
 }
 
-enum status banned_say(struct broker *b, const char *as, const char *who, uint64_t for_s)
-{
-    uint64_t   now_s = clock_unix_ms() / 1000;
-    struct ban ban = {
-        .who = view_of(who), .by = VIEW("ctl"), .at_s = now_s, .until_s = for_s ? now_s + for_s : BAN_FOR_EVER
-    };
-
-    return ban_as_parse(view_of(as), &ban.as) ? banned_put(b, &ban) : ST_INVALID;
-}
-
 /* ---- what is over ---- */
 
 static unsigned forget(struct worker *w, const struct entry *e, uint64_t now_s)

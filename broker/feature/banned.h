@@ -55,8 +55,6 @@ struct view banned_row_shift(struct view row, int64_t by_s, struct buffer *room)
 
 /* { as, who, by, reason, at, until }, as GET /banned has it: times in RFC 3339, or "infinity". */
 MUST_USE json_t *banned_json(const struct ban *ban);
-/* An operator's words: "clientid", "plc7", for so many seconds (0: for ever). As banned_put(). */
-MUST_USE enum status banned_say(struct broker *b, const char *as, const char *who, uint64_t for_s);
 
 /* Whether the client ID of a retained message's publisher is banned. As in EMQX, the message is then not delivered, and
  * stays stored. Counts the drop. */

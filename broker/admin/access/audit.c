@@ -290,7 +290,7 @@ static const char *source_of(const struct call *c)
 
 static json_t *record_of(const struct call *c, uint64_t began_ms)
 {
-    bool    ctl = c->route->access == LOCAL;
+    bool    ctl = strcmp(c->route->path, "/ctl") == 0;
     bool    ok = ctl ? ended_well(c) : c->response->status < 400;
     json_t *r = json_pack("{s:o, s:s, s:s, s:s, s:s, s:s, s:s, s:I, s:[], s:o, s:n, s:s, s:n}", "created_at",
                           json_time(clock_unix_ms()), "node", c->broker->node_name, "from",

@@ -16,6 +16,8 @@ struct admin;
 void admin_command(struct admin *a, const json_t *words, struct http_response *r);
 /* On main's thread: the files of the configuration again. */
 enum status admin_reload(struct admin *a);
+/* The same, but a change that adds an error is refused. */
+enum status admin_reload_checked(struct admin *a);
 
 /* The query parameters of a row as OpenAPI has them. */
 json_t *route_describe_query(const struct route *r);

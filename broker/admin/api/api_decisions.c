@@ -11,6 +11,7 @@
 #include "broker/inspect/explain.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 
 struct decisions_question {
     struct client_question client;    /* first */
@@ -85,7 +86,7 @@ void api_client_decisions_forget(struct call *c)
 
 struct explanation {
     struct broker *broker;
-    const char    *words[16];
+    const char    *words[32];
     size_t         count;
     struct buffer  text;
     enum status    st;
@@ -158,5 +159,53 @@ void api_authorization_explain(struct call *c)
         reply_explanation(c, &e);
     else
         api_no_answer(c);
+    buffer_fini(&e.text);
+}
+
+/* Whether an explanation begins by saying that the client of --client is not connected to the node. */
+static bool lacks_client(const struct explanation *e, struct view text)
+{
+    for (size_t i = 1; i < e->count; i++) {
+        struct view client = view_of(e->words[i]);
+
+        if (strcmp(e->words[i - 1], "--client") == 0 && view_starts_with(text, client))
+            return view_starts_with(view_skip(text, client.len), VIEW(" is not connected: "));
+    }
+    return false;
+}
+
+/* Replaces the text by that of the node to which the client is connected, if there is one. */
+static void explain_elsewhere(struct call *c, struct explanation *e)
+{
+    json_t *others = elsewhere_documents(c, NULL, NULL), *one;
+    size_t  i;
+
+    json_array_foreach(others, i, one) {
+        struct view text = json_view_at(json_object_get(one, "document"), "text");
+
+        if (!lacks_client(e, text)) {
+            buffer_clear(&e->text);
+            buffer_append_view(&e->text, text);
+            json_decref(c->missing_nodes);    /* they do not have the client */
+            c->missing_nodes = NULL;
+            break;
+        }
+    }
+    json_decref(others);
+}
+
+void api_explain_options(struct call *c)
+{
+    struct explanation e = { .broker = c->broker, .count = min_size(json_array_size(c->body), ARRAY_LEN(e.words)) };
+
+    for (size_t i = 0; i < e.count; i++)
+        e.words[i] = json_string_value(json_array_get(c->body, i));
+    if (!admin_on_main(c->admin, explain, &e)) {
+        api_no_answer(c);
+        return;
+    }
+    if (e.st == ST_OK && lacks_client(&e, buffer_view(&e.text)))
+        explain_elsewhere(c, &e);
+    reply_json(c, e.st == ST_OK ? 200 : 400, json_pack("{s:o}", "text", json_text(buffer_view(&e.text))));
     buffer_fini(&e.text);
 }

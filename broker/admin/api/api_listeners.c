@@ -130,6 +130,28 @@ void api_listeners_status(struct call *c) { show(c, show_types); }
 void api_listeners(struct call *c) { show(c, show_all); }
 void api_listener(struct call *c) { show(c, show_one); }
 
+struct listing {
+    struct broker *broker;
+    json_t        *document;
+};
+
+static void list_own(void *arg)
+{
+    struct listing *l = arg;
+
+    l->document = inspect_listeners(l->broker);
+}
+
+void api_listeners_by_node(struct call *c)
+{
+    struct listing own = { .broker = c->broker };
+
+    if (admin_on_main(c->admin, list_own, &own))
+        together_reply_by_node(c, own.document);
+    else
+        reply_error(c, 503, "SERVICE_UNAVAILABLE", "the node is stopping.");
+}
+
 /* ---- start, stop, restart ---- */
 
 typedef enum status act_fn(struct broker *b, enum conf_listener_type type, const char *name);
@@ -140,7 +162,9 @@ static bool all_nodes_can(struct call *c, const char *verb)
     struct buffer why = { 0 };
     enum status   st = listener_check_everywhere(c->broker, verb, c->path[0].p, &why);
 
-    if (st == ST_INVALID)
+    if (st != ST_OK && c->request->command)
+        reply_json(c, 412, json_pack("{s:s, s:o}", "code", "PRECONDITION_FAILED", "message", json_text(buffer_view(&why))));
+    else if (st == ST_INVALID)
         reply_error(c, 400, "BAD_REQUEST", "%s: %.*s", c->path[0].p, VIEW_ARG(buffer_view(&why)));
     else if (st != ST_OK)
         reply_error(c, 500, "INTERNAL_ERROR", "nothing was changed: %.*s", VIEW_ARG(buffer_view(&why)));
@@ -161,10 +185,13 @@ static void act(struct call *c, const char *verb, act_fn *fn)
     if (!c->request->relayed && !all_nodes_can(c, verb))
         return;
     st = fn(c->broker, type, name);
-    if (st == ST_OK || st == ST_EXISTS || st == ST_NOT_FOUND)    /* it is as was asked for */
+    if (st == ST_OK || (!c->request->command && (st == ST_EXISTS || st == ST_NOT_FOUND)))    /* it is as was asked for */
         c->response->status = 200;
+    else if (st == ST_EXISTS || st == ST_NOT_FOUND)
+        reply_status(c, st, c->path[0].p);
     else
-        reply_error(c, 400, "BAD_REQUEST", "%s: %s", c->path[0].p, status_text(st));
+        reply_error(c, 400, "BAD_REQUEST", "%s: %s", c->path[0].p,
+                    st == ST_INVALID ? "no usable certificate" : status_text(st));
 }
 
 static void start(struct call *c) { act(c, "start", broker_listener_start); }
@@ -202,13 +229,14 @@ static void store_enable(struct call *c, bool enable)
 static void store_enabled(struct call *c) { store_enable(c, true); }
 static void store_disabled(struct call *c) { store_enable(c, false); }
 
-/* All nodes act before the setting changes, because a listener that a setting closes disconnects its clients. */
+/* All nodes act before the setting changes, because a listener that a setting closes disconnects its clients. As in
+ * EMQX, `ctl` stores nothing. */
 static void act_everywhere(struct call *c, void (*here)(struct call *c), void (*store)(struct call *c))
 {
     settings_change(c, here);
     if (c->response->status != 200 || c->request->relayed)
         return;
-    if (elsewhere_change(c, NULL, NULL))
+    if (elsewhere_change(c, NULL, NULL) && !c->request->command)
         settings_change(c, store);
 }
 

@@ -163,7 +163,7 @@ void api_banned_add(struct call *c)
         reply_error(c, 400, "BAD_REQUEST", "Cannot create expired banned: until is in the past");
         return;
     }
-    if (refuse_existing_ban(c, &b))
+    if (!c->request->command && refuse_existing_ban(c, &b))    /* `ctl banned add` replaces it */
         return;
     st = banned_put(c->broker, &b);
     if (st == ST_OK)

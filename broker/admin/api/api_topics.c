@@ -5,8 +5,10 @@
 #include "broker/admin/queries/together.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/interest/log_interest.h"
+#include "broker/core/routing/exclusive.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/routing/topic_index.h"
+#include "broker/inspect/inspect.h"
 #include "broker/lib/base/qsbr.h"
 #include "broker/lib/mqtt/topic.h"
 
@@ -133,4 +135,23 @@ void api_topic(struct call *c)
     }
     json_decref(rows);
     reply_error(c, 404, "TOPIC_NOT_FOUND", "Topic not found");
+}
+
+/* ---- exclusive topics: each node knows the holders that are its own ---- */
+
+void api_exclusive_topics(struct call *c)
+{
+    together_reply_by_node(c, inspect_exclusive());
+}
+
+void api_exclusive_topic_delete(struct call *c)
+{
+    bool    was_here = exclusive_forget(view_of(call_string(c, "topic", "")));
+    json_t *others = elsewhere_documents(c, NULL, NULL);
+
+    if (was_here || json_array_size(others) > 0)
+        reply_json(c, 200, json_object());
+    else
+        reply_error(c, 404, "NOT_FOUND", "Exclusive topic not found");
+    json_decref(others);
 }

@@ -10,7 +10,7 @@
 #include "broker/core/broker.h"
 #include "broker/feature/monitoring/trace.h"
 
-enum { PIECE = 1024 * 1024, PAYLOAD_LIMIT = 1024 };
+enum { PIECE = 1024 * 1024 };
 
 static json_t *time_of(const json_t *row, const char *key)
 {
@@ -134,8 +134,8 @@ void api_trace_add(struct call *c)
         .name = call_string(c, "name", ""),
         .form = { .json = strcmp(call_string(c, "formatter", "text"), "json") == 0,
                   .payload = encode_of(call_string(c, "payload_encode", "text")),
-                  .payload_limit =
-                      limit ? (uint32_t)min_u64((uint64_t)json_integer_value(limit), UINT32_MAX) : PAYLOAD_LIMIT },
+                  .payload_limit = limit ? (uint32_t)min_u64((uint64_t)json_integer_value(limit), UINT32_MAX)
+                                         : TRACE_PAYLOAD_LIMIT },
     };
     enum status st;
     json_t     *made;

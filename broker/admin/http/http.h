@@ -53,6 +53,7 @@ struct http_request {
     bool             probes_only;   /* came over a listener that serves nothing else */
     char             peer[64];      /* "10.0.0.7", "" when local; behind a proxy whom that one saw */
     bool             inner;         /* a command's own, which was noted with the command */
+    const struct json_t *command;   /* the words of the `ctl` command that makes this inner request; else NULL */
     bool             relayed;       /* came from another node, which has looked whether he may (elsewhere.h) */
     char             relayed_for[128];    /* who he is */
     struct buffer    _bytes;        /* what the views point into */

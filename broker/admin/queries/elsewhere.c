@@ -120,8 +120,28 @@ static void put_header(struct buffer *b, const struct http_head *h, const char *
         buffer_printf(b, "%s: %.*s\r\n", name, VIEW_ARG(value));
 }
 
+/* Release 0.7.0 lacks the routes below /ctl. Its commands print the same documents with `--here --json`. */
+static bool asks_by_command(const struct call *c)
+{
+    return c->request->command && c->route->access == LOCAL && !node_state_all_know(c->broker->state, LINK_FEATURE_0_8);
+}
+
+static void write_command(const json_t *command, struct buffer *out)
+{
+    json_t *words = json_deep_copy(command);
+    char   *text;
+
+    (void)json_array_append_new(words, json_string("--here"));
+    (void)json_array_append_new(words, json_string("--json"));
+    text = json_dumps(words, JSON_COMPACT);
+    buffer_printf(out, "POST /api/v5/ctl HTTP/1.1\r\ncontent-length: %zu\r\n\r\n%s", strlen(text), text);
+    free(text);
+    json_decref(words);
+}
+
 /* The request as it came, with `more` behind its query; or a GET of `target`. */
-static void write_question(const struct call *c, const char *target, const char *more, struct buffer *out)
+static void write_question(const struct call *c, const char *target, const char *more, bool by_command,
+                           struct buffer *out)
 {
     const struct http_head *h = &c->request->head;
 
@@ -129,6 +149,10 @@ static void write_question(const struct call *c, const char *target, const char 
     put_le_view(out, view_of(c->who.name), 2);
     if (target) {
         buffer_printf(out, "GET %s HTTP/1.1\r\n\r\n", target);
+        return;
+    }
+    if (by_command) {
+        write_command(c->request->command, out);
         return;
     }
     buffer_printf(out, "%s ", http_method_name(h->method));
@@ -162,6 +186,34 @@ static struct reply read_reply(const struct node_question *q)
     return r;
 }
 
+static void write_reply(const struct http_response *r, struct buffer *out)
+{
+    buffer_init(out);
+    put_le(out, (uint64_t)r->status, 2);
+    put_le_view(out, view_of(r->content_type ? r->content_type : ""), 2);
+    put_le_view(out, buffer_view(&r->headers), 4);
+    put_le_view(out, buffer_view(&r->body), 4);
+}
+
+/* Turns the output of a command into the answer of its route. A failure is { ok: false, text }. */
+static void convert_command_output(const struct call *c, struct node_question *q)
+{
+    struct http_response r = { .status = 200 };
+    json_t              *output;
+
+    buffer_append_view(&r.body, read_reply(q).body);
+    output = json_text_read(buffer_view(&r.body), 0, NULL);
+    if (json_is_false(json_object_get(output, "ok"))) {
+        bool lacks_subject = c->route->method == HTTP_DELETE && strcasestr(json_text_at(output, "text"), "not found");
+
+        r.status = lacks_subject ? 404 : 400;
+    }
+    buffer_fini(&q->answer);
+    write_reply(&r, &q->answer);
+    buffer_fini(&r.body);
+    json_decref(output);
+}
+
 /* One question for each of the others, in their order; those that cannot be asked, or do not answer, are noted. */
 struct round {
     struct others        *others;
@@ -174,8 +226,9 @@ static struct round ask_within(struct call *c, struct others *others, const char
 {
     struct round r = { .others = others, .questions = mem_zalloc((others->count + 1) * sizeof(struct node_question)) };
     size_t       n = 0;
+    bool         by_command = !target && others->count > 0 && asks_by_command(c);
 
-    write_question(c, target, more, &r.bytes);
+    write_question(c, target, more, by_command, &r.bytes);
     for (size_t i = 0; i < others->count; i++) {
         if (is_missing(c, &others->of[i])) {
             note_missing(c, others->of[i].name);
@@ -188,6 +241,8 @@ static struct round ask_within(struct call *c, struct others *others, const char
     if (n > 0)
         node_ask(c->broker->asks, r.questions, n, wait_ms);
     for (size_t i = 0; i < n; i++) {
+        if (by_command && read_reply(&r.questions[i]).status == 200)
+            convert_command_output(c, &r.questions[i]);
         if (read_reply(&r.questions[i]).status != 0)
             continue;
         log_limited(LOG_WARN, NULL, "cluster_node_silent node=%s path=%.*s", others->of[i].name,
@@ -369,41 +424,52 @@ void elsewhere_too(struct call *c)
     round_fini(&round);
 }
 
-static void describe_refusal(const char *node, const struct reply *r, struct buffer *message)
+static void add_refusal(const char *node, const struct reply *r, json_t *refusals, struct buffer *message)
 {
     json_t     *error = json_text_read(r->body, 0, NULL);
-    const char *cause = json_text_at(error, "message");
+    const char *cause = json_text_at(error, json_object_get(error, "text") ? "text" : "message");
 
     buffer_printf(message, " On node %s: %s (HTTP status %d).", node, *cause ? cause : "refused", r->status);
-    json_decref(error);
+    (void)json_array_append_new(refusals, json_pack("{s:s, s:o?}", "node", node, "error", error));
+}
+
+static void name_change(const struct http_request *q, struct buffer *message)
+{
+    if (!q->command) {
+        buffer_printf(message, "not every node has made the change of %.*s.", VIEW_ARG(q->head.path));
+        return;
+    }
+    buffer_printf(message, "not every node has run `ctl");
+    for (size_t i = 0; i < json_array_size(q->command); i++)
+        buffer_printf(message, " %s", json_string_value(json_array_get(q->command, i)));
+    buffer_printf(message, "`.");
 }
 
 bool elsewhere_change(struct call *c, const char *kind, const char *subject)
 {
     struct round  round = ask(c, list_others(c), NULL, NULL);
     struct buffer message = { 0 };
-    size_t        head_len;
+    json_t       *refusals = json_array();
     bool          is_refused;
 
-    buffer_printf(&message, "not every node has made the change of %.*s.", VIEW_ARG(c->request->head.path));
-    head_len = buffer_len(&message);
+    name_change(c->request, &message);
     for (size_t i = 0; i < round.others->count; i++) {
         struct reply reply = read_reply(&round.questions[i]);
 
         if (reply.status >= 400 && reply.status != 404)
-            describe_refusal(round.others->of[i].name, &reply, &message);
+            add_refusal(round.others->of[i].name, &reply, refusals, &message);
     }
-    is_refused = buffer_len(&message) > head_len;
+    is_refused = json_array_size(refusals) > 0;
     for (size_t i = 0; i < json_array_size(c->missing_nodes); i++)
         buffer_printf(&message, " Not on node %s: it does not answer.",
                       json_string_value(json_array_get(c->missing_nodes, i)));
-    if (buffer_len(&message) > head_len) {
-        buffer_append(&message, "", 1);
-        if (kind)
-            partial_change_raise(kind, subject, buffer_view(&message).p);
-    }
+    buffer_append(&message, "", 1);
+    if (kind && (is_refused || c->missing_nodes))
+        partial_change_raise(kind, subject, buffer_view(&message).p);
     if (is_refused)
-        reply_error(c, 500, "INTERNAL_ERROR", "%s", buffer_view(&message).p);
+        reply_json(c, 500, json_pack("{s:s, s:o, s:O}", "code", "INTERNAL_ERROR", "message",
+                                     json_text(view_of(buffer_view(&message).p)), "refusals", refusals));
+    json_decref(refusals);
     buffer_fini(&message);
     round_fini(&round);
     return !is_refused;
@@ -557,15 +623,6 @@ struct errand {
     size_t          len;
     char            bytes[];
 };
-
-static void write_reply(const struct http_response *r, struct buffer *out)
-{
-    buffer_init(out);
-    put_le(out, (uint64_t)r->status, 2);
-    put_le_view(out, view_of(r->content_type ? r->content_type : ""), 2);
-    put_le_view(out, buffer_view(&r->headers), 4);
-    put_le_view(out, buffer_view(&r->body), 4);
-}
 
 /* False: another version's, which is left without an answer. */
 static bool read_question(const struct errand *e, struct http_request *q)

@@ -40,9 +40,9 @@ MUST_USE bool elsewhere_by_core(struct call *c, unsigned wait_ms);
 MUST_USE bool elsewhere_has(struct call *c);
 /* It was done here: the others do the same. */
 void elsewhere_too(struct call *c);
-/* The same for a change. With the kind "trace" and its name, or "" for all, it raises the alarm cluster_change_incomplete if a node
- * refuses or does not answer. A node that lacks the subject has not refused. False: a node has refused, and the request is
- * answered with its reason; the other nodes keep the change. */
+/* The same for a change. With a `kind` of partial_change.h, it raises the alarm cluster_change_incomplete if a node refuses or does
+ * not answer. A node that lacks the subject has not refused. False: a node has refused, and the request is answered with 500 and
+ * `refusals`, [{ node, error }]; the other nodes keep the change. */
 MUST_USE bool elsewhere_change(struct call *c, const char *kind, const char *subject);
 /* What each of them answers to the same request with `more` behind its query, or to a GET of `target`; both may be NULL.
  * [{ node, document }], only of answers below 400. */

@@ -6,6 +6,7 @@
 
 #include "broker/admin/metrics/monitor.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/core/broker.h"
 #include "broker/core/stats.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
@@ -24,6 +25,27 @@ json_t *together_rows(struct call *c, json_t *rows)
         (void)json_array_extend(rows, json_object_get(one, "document"));
     json_decref(others);
     return rows;
+}
+
+void together_reply_by_node(struct call *c, json_t *own)
+{
+    json_t *others = elsewhere_documents(c, NULL, NULL), *rows = json_object_get(own, "data"), *one;
+    size_t  i;
+
+    json_array_foreach(rows, i, one)
+        (void)json_object_set_new(one, "node", json_string(c->broker->node_name));
+    json_array_foreach(others, i, one) {
+        json_t    *theirs = json_object_get(one, "document");
+        json_int_t left_off = json_integer_value(json_object_get(own, "left_off")) +
+                              json_integer_value(json_object_get(theirs, "left_off"));
+
+        (void)json_array_extend(rows, json_object_get(theirs, "data"));
+        (void)json_object_set_new(own, "left_off", json_integer(left_off));
+    }
+    if (c->missing_nodes)
+        (void)json_object_set(own, "missing_nodes", c->missing_nodes);
+    json_decref(others);
+    reply_json(c, 200, own);
 }
 
 struct keyed {

@@ -12,6 +12,8 @@
 void together_reply_page(struct call *c, json_t *rows, const char *order);
 /* The same as a list. */
 json_t *together_rows(struct call *c, json_t *rows);
+/* Answers with { data, left_off?, missing_nodes? } of all nodes. Each row gets the name of its `node`. */
+void together_reply_by_node(struct call *c, json_t *own);
 
 /* An answer is written that shows what is on each node: `node_status` and `node_metrics` get the others' rows, `metrics` and
  * `status` tell of all. */

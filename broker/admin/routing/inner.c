@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "broker/admin/api/api.h"
-#include "broker/admin/queries/elsewhere.h"
 
 static void make_request(struct http_request *q, const char *method, const char *path, const json_t *body)
 {
@@ -25,62 +24,38 @@ static bool parse(struct http_request *q)
     return http_head_parse((struct view){ bytes.p, head_len }, &q->head) == 0;
 }
 
-/* `q` has the fields that say who asks. */
-static int answer_request(struct admin *a, struct http_request *q, const char *method, const char *path,
-                          const json_t *body, struct buffer *answer)
+static void add_silent_nodes(struct view headers, json_t *names)
 {
+    static const char mark[] = "X-Missing-Nodes:";
+    const char       *found = headers.len > 0 ? memmem(headers.p, headers.len, mark, strlen(mark)) : NULL;
+
+    for (const char *p = found ? found + strlen(mark) : ""; *p == ' '; p += strcspn(p, ",\r") + 1)
+        (void)json_array_append_new(names, json_stringn(p + 1, strcspn(p + 1, ",\r")));
+}
+
+/* A relayed request is answered from what this node has. */
+int admin_command_request(struct admin *a, const struct command_request *asked, struct buffer *answer)
+{
+    struct http_request  q = { .command = asked->words, .relayed = asked->here, .relayed_for = "ctl" };
     struct http_response r = { .status = 200 };
 
-    make_request(q, method, path, body);
+    make_request(&q, asked->method, asked->path, asked->body);
     buffer_init(&r.headers);
     buffer_init(&r.body);
-    if (parse(q))
-        route_answer(a, q, &r);
+    if (parse(&q))
+        route_answer(a, &q, &r);
     else
         r.status = 400;
     buffer_append_view(answer, buffer_view(&r.body));
+    if (asked->silent)
+        add_silent_nodes(buffer_view(&r.headers), asked->silent);
     buffer_fini(&r.headers);
     buffer_fini(&r.body);
-    buffer_fini(&q->_bytes);
+    buffer_fini(&q._bytes);
     return r.status;
 }
 
 int admin_request(struct admin *a, const char *method, const char *path, const json_t *body, struct buffer *answer)
 {
-    return answer_request(a, &(struct http_request){ 0 }, method, path, body, answer);
-}
-
-/* A node answers another node's request from what it has itself. */
-int admin_get_here(struct admin *a, const char *path, struct buffer *answer)
-{
-    return answer_request(a, &(struct http_request){ .relayed = true, .relayed_for = "ctl" }, "GET", path, NULL, answer);
-}
-
-json_t *admin_command_elsewhere(struct admin *a, const json_t *words, json_t *missing)
-{
-    struct http_request q = { 0 };
-    struct call         c = { .admin = a, .broker = admin_broker(a), .request = &q, .who = { .name = "ctl" } };
-    json_t             *list = NULL;
-    json_t             *others;
-    size_t              i;
-    json_t             *one;
-
-    make_request(&q, "POST", "/ctl", words);
-    if (parse(&q) && elsewhere_is_some(&c)) {
-        list = json_array();
-        others = elsewhere_documents(&c, NULL, NULL);
-        json_array_foreach(others, i, one) {
-            const char *text = json_string_value(json_object_get(one, "document"));
-            json_t     *answer = text ? json_loads(text, 0, NULL) : NULL;
-
-            if (json_is_false(json_object_get(answer, "ok")))
-                (void)json_object_set(answer, "node", json_object_get(one, "node"));
-            (void)json_array_append_new(list, answer);    /* NULL: left out */
-        }
-        json_decref(others);
-        (void)json_array_extend(missing, c.missing_nodes);
-    }
-    json_decref(c.missing_nodes);
-    buffer_fini(&q._bytes);
-    return list;
+    return admin_command_request(a, &(struct command_request){ .method = method, .path = path, .body = body }, answer);
 }

@@ -20,6 +20,8 @@ const char *trace_type_name(enum trace_type t);    /* "clientid", "topic", "ip_a
 MUST_USE bool trace_type_parse(const char *name, enum trace_type *out);
 MUST_USE bool trace_name_is_valid(const char *s);
 
+enum { TRACE_PAYLOAD_LIMIT = 1024 };    /* bytes, unless a trace has its own */
+
 struct trace_spec {
     const char       *name;        /* a letter, then letters, digits, - and _ */
     enum trace_type   type;
@@ -43,11 +45,3 @@ MUST_USE enum status trace_end(const char *name);
 MUST_USE enum status trace_delete(const char *name);
 /* Appends what its file has from `position` on, at most `count` bytes. */
 MUST_USE enum status trace_read(const char *name, uint64_t position, size_t count, struct buffer *out);
-
-/* ---- in the words of the command line ---- */
-
-/* type: as trace_type_name(), or "client". name NULL: it is known by type and value. for_s 0: until it is stopped.
- * fd: the open file at `path`, borrowed; -1: the node opens the path. */
-MUST_USE enum status trace_say(const char *name, const char *type, const char *value, const char *path, int fd,
-                               uint64_t for_s, bool json);
-MUST_USE enum status trace_unsay(const char *type, const char *value);

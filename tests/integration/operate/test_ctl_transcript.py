@@ -92,15 +92,20 @@ def test_each_command_of_a_single_node_answers_as_recorded():
             assert_transcript(node, "ctl_single.txt")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("old_node", [None, 0, 1])
-def test_the_commands_that_cover_a_cluster_answer_as_recorded(old_node):
+@pytest.mark.parametrize("level, old_node", [(17, None), (16, None), pytest.param(16, 0, marks=pytest.mark.slow),
+                                             pytest.param(16, 1, marks=pytest.mark.slow)])
+def test_the_commands_that_cover_a_cluster_answer_as_recorded(level, old_node):
     """Also during a rolling upgrade, in which either node may be of the last release."""
-    cluster = Cluster(2, SETTINGS)
+    cluster = Cluster(2, SETTINGS + (f"cluster.link.feature_level = {level}\n" if old_node is None else ""))
     if old_node is not None:
         cluster.nodes[old_node].program = previous_program()
     with cluster as (one, two), plant(two):
         assert_transcript(one, "ctl_cluster.txt")
+        ok(two, "traces", "start", "taken", "topic", "a/#", "--here")
+        assert answer_to(one, "traces start taken topic b/#") == (
+            "trace topic b/# successfully\nOn node n2@127.0.0.1: [error] trace topic b/#: there is such a trace already\n"
+            "Error: not every node has made the change. Repeat it with --here on the nodes named above.\n[exit 1]\n")
+        assert answer_to(one, "trace stop topic b/#") == "stop tracing topic b/# successfully\n"    # the other node lacks it
 
 
 def test_an_alarm_is_listed_as_recorded():

@@ -21,23 +21,15 @@ static struct {
 static struct broker node = { .worker_count = 1 };
 static uint64_t      slept_ms;
 
-int __wrap_admin_get_here(struct admin *a, const char *path, struct buffer *answer);
-int __wrap_admin_get_here(UNUSED struct admin *a, UNUSED const char *path, struct buffer *answer)
+int __wrap_admin_command_request(struct admin *a, const struct command_request *q, struct buffer *answer);
+int __wrap_admin_command_request(UNUSED struct admin *a, const struct command_request *q, struct buffer *answer)
 {
+    int status = node_said.status ? node_said.status : 200;
+
     buffer_printf(answer, "%s", node_said.document ? node_said.document : "{\"message\": \"No answer\"}");
     if (!node_said.document)
         return 503;
-    return node_said.status ? node_said.status : 200;
-}
-
-int __wrap_admin_request(struct admin *a, const char *method, const char *path, const json_t *body,
-                         struct buffer *answer);
-int __wrap_admin_request(struct admin *a, const char *method, const char *path, UNUSED const json_t *body,
-                         struct buffer *answer)
-{
-    int status = __wrap_admin_get_here(a, path, answer);
-
-    if (status == 200 && strcmp(method, "DELETE") == 0 && !strstr(path, "dry_run")) {
+    if (status == 200 && strcmp(q->method, "DELETE") == 0 && !strstr(q->path, "dry_run")) {
         node_said.kicks++;
         node_said.status = node_said.keeps ? 200 : 404;
         node_said.document = node_said.keeps ? node_said.document : "{}";

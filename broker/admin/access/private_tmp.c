@@ -1,5 +1,5 @@
 /* private_tmp.c - see private_tmp.h. */
-#include "broker/ctl/private_tmp.h"
+#include "broker/admin/access/private_tmp.h"
 
 static struct view take_until(struct view *rest, char separator)
 {

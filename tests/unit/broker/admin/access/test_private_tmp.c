@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "broker/ctl/private_tmp.h"
+#include "broker/admin/access/private_tmp.h"
 
 #define PRIVATE "/tmp/systemd-private-0a1b-mainspring.service-Xy/tmp"
 
