@@ -1,6 +1,7 @@
 /* host.c - see host.h. The event loop owns the socket and the list of devices. */
 #include "bridge/devices/host/host.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <event2/event.h>
 #include <signal.h>
@@ -34,7 +35,8 @@ static struct {
     const struct driver *driver;
     int                  fd, wake_fd;
     struct event_base   *base;
-    struct event        *writable;
+    struct event        *writable, *lease_timer;
+    atomic_ullong        lease_end_ms; /* 0: the broker is no node of a cluster */
     struct list          devices;
     struct buffer        in;
     bool                 is_over;
@@ -194,6 +196,47 @@ static struct device *find_device(uint32_t id)
     return NULL;
 }
 
+/* ---- the lease ---- */
+
+bool host_lease_has_ended(void)
+{
+    uint64_t end_ms = atomic_load(&host.lease_end_ms);
+
+    return end_ms && clock_boottime_ms() >= end_ms;
+}
+
+/* After an ordinary close, the kernel goes on retransmitting, and a write could reach its device minutes later. Some sockets
+ * belong to libraries, so this goes through all descriptors. */
+static void reset_connections_on_close(void)
+{
+    DIR *fds = opendir("/proc/self/fd");
+
+    for (const struct dirent *e; fds && (e = readdir(fds)) != NULL;) {
+        int fd = (int)strtol(e->d_name, NULL, 10);
+
+        if (fd > STDERR_FILENO)
+            (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
+    }
+    if (fds)
+        (void)closedir(fds);
+}
+
+/* The broker may hang. The next owner needs the connections, of which some devices accept only one. */
+static void on_lease_end(UNUSED evutil_socket_t fd, UNUSED short what, UNUSED void *arg)
+{
+    reset_connections_on_close();
+    _exit(0);
+}
+
+static void extend_lease(uint64_t end_ms)
+{
+    uint64_t left_ms = end_ms - min_u64(end_ms, clock_boottime_ms());
+
+    atomic_store(&host.lease_end_ms, max_u64(end_ms, 1));
+    (void)event_add(host.lease_timer,
+                    &(struct timeval){ (time_t)(left_ms / 1000), (suseconds_t)(left_ms % 1000 * 1000) });
+}
+
 /* ---- events ---- */
 
 static void handle_frame(struct wire_frame *f)
@@ -202,6 +245,8 @@ static void handle_frame(struct wire_frame *f)
 
     if (f->type == WIRE_START) {
         start_device(f->device, &f->body);
+    } else if (f->type == WIRE_LEASE) {
+        extend_lease(read_le(&f->body, 8));
     } else if (d && f->type == WIRE_STOP) {
         stop_device(d);
     } else if (d && f->type == WIRE_CONFIRM) {
@@ -258,6 +303,8 @@ static void on_second(UNUSED evutil_socket_t fd, UNUSED short what, UNUSED void 
 
     if (seconds <= SETTLED_S && seconds++ == SETTLED_S)
         footprint_shrink();
+    if (atomic_load(&host.lease_end_ms))
+        reset_connections_on_close();
     LIST_FOREACH(n, &host.devices) {
         if (!host.driver->open && !watch_thread(NODE_OWNER(n, struct device, link)))
             host.is_over = true; /* the broker starts a new process */
@@ -309,6 +356,7 @@ int host_serve(int fd, const struct driver *driver)
         return 1;
     list_init(&host.devices);
     host.writable = event_new(host.base, fd, EV_WRITE, on_wake, NULL);
+    host.lease_timer = event_new(host.base, -1, 0, on_lease_end, NULL);
     events[0] = event_new(host.base, fd, EV_READ | EV_PERSIST, on_readable, NULL);
     events[1] = event_new(host.base, host.wake_fd, EV_READ | EV_PERSIST, on_wake, NULL);
     events[2] = event_new(host.base, -1, EV_PERSIST, on_second, NULL);
@@ -318,11 +366,14 @@ int host_serve(int fd, const struct driver *driver)
         driver->init();
     while (!host.is_over && event_base_loop(host.base, EVLOOP_ONCE) == 0)
         flush();
+    if (atomic_load(&host.lease_end_ms))
+        reset_connections_on_close();
     if (!stop_devices())
         _exit(1); /* exit handlers would free what the thread uses */
     for (size_t i = 0; i < ARRAY_LEN(events); i++)
         event_free(events[i]);
     event_free(host.writable);
+    event_free(host.lease_timer);
     event_base_free(host.base);
     buffer_fini(&host.in);
     buffer_fini(&host.out);

@@ -39,6 +39,8 @@ extern pthread_mutex_t host_lock;
 /* Queues whole frames for the broker. Thread: any. */
 void host_send(struct view frames);
 bool host_is_congested(void);
+/* Another node may own the devices by now. Thread: any. */
+bool host_lease_has_ended(void);
 /* Returns when the queue has room, or the device is stopping. */
 void host_await_room(struct device *d);
 

@@ -90,7 +90,7 @@ void requests_refuse(struct device *d)
 
 bool request_has_expired(const struct request *r)
 {
-    return clock_steady_us() >= own(r)->deadline_us;
+    return clock_steady_us() >= own(r)->deadline_us || host_lease_has_ended();
 }
 
 void *request_remap(const struct request *r, const void *old, size_t element_size)

@@ -83,7 +83,7 @@ static const struct key device_rows[] = {
     { KEY(device_settings, batch, BOOL) },
     { KEY(device_settings, local, BOOL), .applies_in_place = true },
     { KEY(device_settings, writers, TEXTS), .applies_in_place = true },
-    { KEY(device_settings, nodes, TEXTS), .applies_in_place = true },
+    { KEY(device_settings, nodes, TEXTS), .drivers = "modbus opcua s7 hart_ip hbm_stream", .applies_in_place = true },
     { KEY(device_settings, queue_size, INTEGER), .least = 1, .most = 1000000 },
 
     { KEY(device_settings, security_policy, WORD), .drivers = "opcua", .words = "Basic256Sha256 Aes128_Sha256_RsaOaep Aes256_Sha256_RsaPss None" },

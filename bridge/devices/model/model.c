@@ -132,6 +132,14 @@ void model_note_loss(struct model *m)
     }
 }
 
+void model_repeat(struct model *m)
+{
+    m->_state_is_unpublished = m->state != DEVICE_CONNECTING;
+    m->_due_ms = 0;
+    for (uint32_t i = 0; i < m->settings->tag_count; i++)
+        m->_tags[i].due_ms = min_u64(m->_tags[i].due_ms, 1); /* 0: it has not been published */
+}
+
 void model_hand_over(struct model *m, const struct device_settings *successor)
 {
     json_t     *topics = json_object();

@@ -69,6 +69,8 @@ void model_tick(struct model *m, uint64_t now_ms);
 /* Messages that publish() had accepted were not stored. The state and the latest readings are published again, and those and the
  * next alarm have a gap. */
 void model_note_loss(struct model *m);
+/* The next tick publishes the state again, and a heartbeat of each tag. */
+void model_repeat(struct model *m);
 /* As a driver's device_offline(). */
 void model_set_offline(struct model *m, const char *reason, const char *detail);
 /* The device is replaced by one with the same topic: the tags that `successor` lacks become bad, with the reason removed. */
@@ -82,6 +84,8 @@ void model_forget_changes(struct model *m);
 
 /* Appends the members of a tag's current reading, without braces. False: there is none yet. */
 MUST_USE bool model_write_reading(const struct model *m, uint32_t tag, struct buffer *out);
+/* The device answers, whether or not its program runs. */
+static inline bool model_is_connected(const struct model *m) { return m->_is_connected; }
 /* The period that the device has granted; 0: it has not said. */
 uint32_t model_revised_period_ms(const struct model *m, uint32_t tag);
 /* The first tag with a bad or doubted reading, and its reason. NULL: there is none. */

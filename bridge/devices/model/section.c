@@ -408,8 +408,29 @@ static void warn_of_modbus_references(const struct key_reader *r, const struct c
     }
 }
 
+/* The same path on other nodes is another line. */
+static void check_serial_nodes(struct key_reader *r, const struct conf_value *v, const struct device_settings *s,
+                               const struct device_list *others)
+{
+    if (s->nodes.count == 0)
+        keys_report(r, v, "nodes", "in a cluster, a device on a serial line must name the nodes that are wired to it");
+    for (size_t i = 0; i < others->count; i++) {
+        const struct device_settings *other = others->items[i].settings;
+        size_t                        shared = 0;
+
+        if (!other || !other->rtu || !is_same_file(s->rtu->device, other->rtu->device))
+            continue;
+        for (size_t a = 0; a < s->nodes.count; a++) {
+            for (size_t b = 0; b < other->nodes.count; b++)
+                shared += strcmp(s->nodes.items[a], other->nodes.items[b]) == 0;
+        }
+        if (shared > 0 && (shared != s->nodes.count || shared != other->nodes.count))
+            keys_report(r, v, "nodes", "the device %s uses this line with other nodes", other->name);
+    }
+}
+
 static struct device_settings *read_device(struct key_reader *r, const char *name, const struct conf_value *v,
-                                           const struct device_list *others)
+                                           const struct device_list *others, bool is_clustered)
 {
     const struct driver    *driver = NULL;
     struct device_settings *s;
@@ -433,6 +454,8 @@ static struct device_settings *read_device(struct key_reader *r, const char *nam
         keys_report(r, v, "topic", "must be a topic without + and #, that neither begins with $ nor ends with /");
     refuse_placeholders(r, v, s->topic);
     section_check_device(r, v, s, others);
+    if (is_clustered && s->rtu && s->rtu->device)
+        check_serial_nodes(r, v, s, others);
     warn_of_unchecked_server(r, v, s);
     ok = r->problems == 0;
     if (!read_tags(r, v, s) || !ok) {
@@ -459,7 +482,7 @@ static char *first_problem(const struct conf_report *report, size_t position)
     return text;
 }
 
-void section_read(const struct conf *conf, struct conf_report *report, struct device_list *out)
+void section_read(const struct conf *conf, bool is_clustered, struct conf_report *report, struct device_list *out)
 {
     const struct conf_value *all = conf->devices;
 
@@ -479,7 +502,7 @@ void section_read(const struct conf *conf, struct conf_report *report, struct de
         struct device_settings *s;
 
         (void)snprintf(prefix, sizeof(prefix), "devices.%.*s.", DEVICE_NAME_MAX, all->keys[i]);
-        s = read_device(&r, all->keys[i], all->items[i], out);
+        s = read_device(&r, all->keys[i], all->items[i], out, is_clustered);
         out->items[out->count++] = (struct device_entry){ mem_strdup(all->keys[i]), s, first_problem(report, reported) };
     }
 }

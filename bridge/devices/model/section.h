@@ -18,7 +18,7 @@ struct device_list {
 };
 
 /* Problems have the severity CONF_INVALID. */
-void section_read(const struct conf *conf, struct conf_report *report, struct device_list *out);
+void section_read(const struct conf *conf, bool is_clustered, struct conf_report *report, struct device_list *out);
 void device_list_fini(struct device_list *list);
 
 /* ---- the parts, for mainspring-modbus and for tags that are read once ---- */

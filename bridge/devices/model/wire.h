@@ -8,6 +8,7 @@
  *                      STOP
  *                      CONFIRM  cycle:8
  *                      REQUEST  id:4 | kind:1 | deadline:8 (clock_steady_us) | tag:4 | text | tags
+ *                      LEASE    end:8 (clock_boottime_ms); only in a cluster. The process ends at that time
  *   to the broker      ALIVE    once a second
  *                      CYCLE    cycle:8 | items
  *                      ANSWER   id:4 | result:1 | detail | output (JSON; for REQUEST_READ, items)
@@ -27,7 +28,7 @@ struct wire_words {
     char reason[WIRE_WORD_MAX + 1], unit[WIRE_WORD_MAX + 1];
 };
 
-enum wire_type { WIRE_START, WIRE_STOP, WIRE_CONFIRM, WIRE_REQUEST, WIRE_ALIVE, WIRE_CYCLE, WIRE_ANSWER };
+enum wire_type { WIRE_START, WIRE_STOP, WIRE_CONFIRM, WIRE_REQUEST, WIRE_LEASE, WIRE_ALIVE, WIRE_CYCLE, WIRE_ANSWER };
 
 /* An item is kind:1 | tag:4 | the rest. */
 enum wire_item {

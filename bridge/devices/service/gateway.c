@@ -6,6 +6,7 @@
 #include "bridge/devices/thingspro/thingspro.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/core/receipts/sync_pace.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -210,6 +211,7 @@ static void take_message(struct live_device *d, const struct message *m)
     is_json = thingspro_decode(message_payload(m), take_tag, g);
     if (g->found > 0) {
         g->silent_s = 0;
+        d->candidacy.received_ms = clock_boottime_ms();
         g->first_heard_ms = g->first_heard_ms ? g->first_heard_ms : service_worker()->now_ms;
     } else {
         log_limited(LOG_WARN, NULL, "device_message_ignored device=%s topic=\"%.*s\" reason=\"%s\"", d->settings->name,

@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "bridge/devices/service/ownership.h"
 #include "broker/core/broker.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/lib/base/clock.h"
@@ -35,7 +36,7 @@ struct process {
     struct event        *readable, *writable;
     struct buffer        in, out;
     unsigned             silent_s;
-    bool                 is_paused; /* it is not read, because the broker is behind */
+    bool                 is_paused; /* it is not read, because the broker is behind or cut off */
     size_t               uncommitted_bytes;
     struct list          receipts; /* in the order of reading */
     struct list          questions;
@@ -53,7 +54,7 @@ struct receipt {
 
 struct question {
     struct node        link;
-    uint32_t           id;
+    uint32_t           id, device;
     bool               is_write;
     uint64_t           left_s;
     process_answer_fn *answer;
@@ -94,7 +95,34 @@ static void send_start(struct process *p, const struct live_device *d)
     wire_end(&p->out, begun);
 }
 
+static void send_lease(struct process *p)
+{
+    size_t begun = wire_begin(&p->out, WIRE_LEASE, 0);
+
+    put_le(&p->out, ownership_lease_end_ms(), 8);
+    wire_end(&p->out, begun);
+}
+
+void processes_extend_lease(void)
+{
+    LIST_FOREACH(n, &running) {
+        if (NODE_OWNER(n, struct process, link)->fd >= 0)
+            send_lease(NODE_OWNER(n, struct process, link));
+    }
+}
+
 /* ---- questions ---- */
+
+bool process_has_questions(const struct live_device *d)
+{
+    if (!d->process)
+        return false;
+    LIST_FOREACH(n, &d->process->questions) {
+        if (NODE_OWNER(n, struct question, link)->device == d->id)
+            return true;
+    }
+    return false;
+}
 
 static void answer_question(struct question *q, enum command_result result, const char *detail, struct view output)
 {
@@ -121,6 +149,7 @@ void process_ask(const struct live_device *d, const struct process_request *r, p
     }
     q = mem_alloc(sizeof(*q));
     *q = (struct question){ .id = ++last_id,
+                            .device = d->id,
                             .is_write = r->kind == REQUEST_WRITE,
                             .left_s = (r->valid_ms + 4 * (uint64_t)d->settings->timeout_ms) / 1000 + SILENCE_S,
                             .answer = answer,
@@ -181,7 +210,8 @@ static bool take_answer(struct process *p, struct cursor *body)
 
 static void set_paused(struct process *p)
 {
-    bool must_pause = p->uncommitted_bytes >= UNCOMMITTED_BYTES_MAX || worker_held(service_worker());
+    bool must_pause =
+        p->uncommitted_bytes >= UNCOMMITTED_BYTES_MAX || worker_held(service_worker()) || !ownership_is_current();
 
     if (p->fd < 0 || must_pause == p->is_paused)
         return;
@@ -203,9 +233,10 @@ static void on_committed(void *receipt, bool stored)
 {
     struct receipt *done = receipt;
     struct process *p = done->process;
+    bool            is_noted = !stored || service_is_clustered();
 
-    for (struct cursor ids = cursor_of(buffer_view(&done->device_ids)); !stored && cursor_left(&ids) > 0;)
-        service_note_loss((uint32_t)read_le(&ids, 4));
+    for (struct cursor ids = cursor_of(buffer_view(&done->device_ids)); is_noted && cursor_left(&ids) > 0;)
+        service_note_commit((uint32_t)read_le(&ids, 4), stored);
     done->is_over = true;
     if (!p) {
         free_receipt(done);
@@ -226,12 +257,13 @@ static void on_committed(void *receipt, bool stored)
 
 static bool take_cycle(struct process *p, struct wire_frame *f, struct receipt *r)
 {
-    const struct live_device *d = service_find_by_id(f->device);
-    uint64_t                  cycle = read_le(&f->body, 8);
+    struct live_device *d = service_find_by_id(f->device);
+    uint64_t            cycle = read_le(&f->body, 8);
 
     r->bytes += cursor_left(&f->body);
-    if (!d)
+    if (!d || !service_reads(d))
         return true;
+    d->unstored++;
     put_le(&r->device_ids, d->id, 4);
     if (p->driver->needs_confirmations) {
         size_t begun = wire_begin(&r->confirmations, WIRE_CONFIRM, d->id);
@@ -272,6 +304,10 @@ static void on_readable(evutil_socket_t fd, UNUSED short what, void *process)
     ssize_t         n;
 
     worker_awake(service_worker());
+    if (!ownership_is_current()) {
+        set_paused(p);
+        return;
+    }
     n = recv(fd, buffer_reserve(&p->in, READ_BYTES), READ_BYTES, 0);
     if (n < 0 && (errno == EAGAIN || errno == EINTR))
         return;
@@ -336,8 +372,8 @@ static int spawn(struct process *p, int fd)
 static void set_devices_offline(const struct process *p, const char *reason, const char *detail)
 {
     for (size_t i = 0; i < service.count; i++) {
-        if (service.devices[i]->process == p)
-            model_set_offline(service.devices[i]->model, reason, detail);
+        if (service.devices[i]->process == p && ownership_is_current())
+            service_set_offline(service.devices[i], reason, detail);
     }
 }
 
@@ -361,6 +397,8 @@ static int start_process(struct process *p)
     p->readable = event_new(base, p->fd, EV_READ | EV_PERSIST, on_readable, p);
     p->writable = event_new(base, p->fd, EV_WRITE, on_writable, p);
     (void)event_add(p->readable, NULL);
+    if (service_is_clustered())
+        send_lease(p);
     for (size_t i = 0; i < service.count; i++) {
         if (service.devices[i]->process == p)
             send_start(p, service.devices[i]);

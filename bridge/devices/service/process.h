@@ -13,6 +13,11 @@ void processes_settle(void);
 /* Tells the driver of d->settings->tags. `old_indexes` is as in struct request. */
 void process_change_tags(const struct live_device *d, const uint32_t *old_indexes);
 
+/* Tells the drivers of ownership_lease_end_ms(). */
+void processes_extend_lease(void);
+/* A process_ask() for the device has not been answered yet. */
+bool process_has_questions(const struct live_device *d);
+
 void processes_tick(bool is_second);
 /* Asks them all to end. */
 void processes_close(void);

@@ -9,6 +9,7 @@
 #include "bridge/devices/service/commands.h"
 #include "bridge/devices/service/gateway.h"
 #include "bridge/devices/service/intake.h"
+#include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
 #include "bridge/devices/service/summary.h"
 #include "bridge/devices/thingspro/thingspro.h"
@@ -24,6 +25,7 @@
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 
 enum { TICK_MS = 100, TICKS_PER_SECOND = 1000 / TICK_MS, CLOSE_TICKS = 3 * TICKS_PER_SECOND, HEADER_ROOM = 2 * KIB };
 
@@ -31,6 +33,8 @@ enum { TICK_MS = 100, TICKS_PER_SECOND = 1000 / TICK_MS, CLOSE_TICKS = 3 * TICKS
 enum { UNKNOWN_BURST_MESSAGES = 30000 };
 
 #define SENDER "$devices"
+#define BELOW_LEVEL \
+    "a cluster reads devices from feature level 17 on: upgrade all nodes, run `ctl cluster raise-level`, and reload"
 
 /* The section as main has read it, on its way to the worker. */
 struct change {
@@ -57,6 +61,11 @@ static struct {
 struct worker *service_worker(void)
 {
     return service.broker->workers[service.broker->worker_count - 1];
+}
+
+bool service_is_clustered(void)
+{
+    return service.broker->state->membership != NULL;
 }
 
 struct live_device *service_find(const char *name)
@@ -121,6 +130,38 @@ void service_note_loss(uint32_t id)
 
     if (d)
         model_note_loss(d->model);
+}
+
+void service_note_commit(uint32_t id, bool stored)
+{
+    struct live_device *d = service_is_clustered() ? service_find_by_id(id) : NULL;
+
+    if (d)
+        d->unstored--;
+    if (!stored)
+        service_note_loss(id);
+}
+
+static void on_stored(void *id, bool stored)
+{
+    service_note_commit((uint32_t)(uintptr_t)id, stored);
+}
+
+static void close_hold(struct live_device *d)
+{
+    struct hold *h = hold_close(service_worker());
+
+    if (!h)
+        return;
+    d->unstored++;
+    hold_then(h, on_stored, (void *)(uintptr_t)d->id);
+}
+
+void service_set_offline(struct live_device *d, const char *reason, const char *detail)
+{
+    hold_open(service_worker());
+    model_set_offline(d->model, reason, detail);
+    close_hold(d);
 }
 
 /* Nobody waits for a reading, unless a client's message has caused it. */
@@ -206,44 +247,39 @@ static void stop_timer(void)
     life.timer = NULL;
 }
 
-static void on_tick_stored(void *id, bool stored)
-{
-    if (!stored)
-        service_note_loss((uint32_t)(uintptr_t)id);
-}
-
 /* A retry, or a window that has ended, may be the only message that shows a gap. */
 static void tick_device(struct worker *w, struct live_device *d, bool is_second)
 {
-    struct hold *h;
-
+    if (!service_reads(d))
+        return;
     hold_open(w);
     if (is_second && d->gateway)
         gateway_tick(d);
     model_tick(d->model, w->now_ms);
-    h = hold_close(w);
-    if (h)
-        hold_then(h, on_tick_stored, (void *)(uintptr_t)d->id);
+    close_hold(d);
 }
 
 /* Ticks are counted, so that neither a stall of this process nor a step of a test's clock looks like a silent driver. */
 static void on_tick(UNUSED evutil_socket_t fd, UNUSED short what, void *worker)
 {
     struct worker *w = worker;
-    bool           is_second = life.ticks++ % TICKS_PER_SECOND == 0;
+    bool           is_second = life.ticks++ % TICKS_PER_SECOND == 0, may_publish, is_at_rest;
 
     worker_awake(w);
+    ownership_tick();
     processes_tick(is_second);
-    for (size_t i = 0; i < service.count && !service.is_closing; i++)
+    may_publish = !service.is_closing && ownership_is_current();
+    for (size_t i = 0; i < service.count && may_publish; i++)
         tick_device(w, service.devices[i], is_second);
     if (is_second && !service.is_closing) {
         commands_tick();
         report_states(w->now_ms);
     }
-    if (life.is_awaited && ((processes_are_gone() && commands_are_done() && !life.is_storing_last_states) ||
+    is_at_rest = processes_are_gone() && ownership_is_idle();
+    if (life.is_awaited && ((is_at_rest && commands_are_done() && !life.is_storing_last_states) ||
                             ++life.closing_ticks >= CLOSE_TICKS))
         release_main();
-    if (service.count == 0 && processes_are_gone() && !life.is_awaited)
+    if (service.count == 0 && is_at_rest && !life.is_awaited)
         stop_timer();
 }
 
@@ -257,25 +293,59 @@ static void start_timer(struct worker *w)
 
 /* ---- changes ---- */
 
+static void add_model(struct live_device *d)
+{
+    d->id = ++life.last_id;
+    d->model = model_new(d->settings, &life.output);
+    d->model->id = d->id;
+    d->gateway = d->settings->driver == &driver_thingspro ? gateway_new(d->settings) : NULL;
+    table_add(&service.by_id, &d->item, d->id);
+}
+
+static void free_model(struct live_device *d)
+{
+    table_remove(&service.by_id, &d->item);
+    device_alarms_clear(d);
+    memset(&d->alarms, 0, sizeof(d->alarms));
+    gateway_free(d->gateway);
+    model_free(d->model);
+}
+
+void service_start_reading(struct live_device *d)
+{
+    if (!candidacy_is_allowed(d->settings))
+        service_set_offline(d, "no_node", "no node that its key nodes names is running with this device");
+    else if (!d->gateway)
+        process_add_device(d);
+}
+
+void service_stop_reading(struct live_device *d)
+{
+    if (d->process)
+        process_remove_device(d);
+}
+
+void service_stand_by(struct live_device *d)
+{
+    free_model(d);
+    add_model(d);
+    d->candidacy.received_ms = 0;
+}
+
 static struct live_device *add_device(struct device_settings *settings, struct digests digests)
 {
     struct live_device *d = mem_zalloc(sizeof(*d));
 
-    d->id = ++life.last_id;
+    d->role = ROLE_STANDBY;
     d->digests = digests;
     d->settings = settings;
-    d->model = model_new(settings, &life.output);
-    d->model->id = d->id;
-    table_add(&service.by_id, &d->item, d->id);
+    add_model(d);
     return d;
 }
 
 static void free_device(struct live_device *d)
 {
-    table_remove(&service.by_id, &d->item);
-    device_alarms_clear(d);
-    gateway_free(d->gateway);
-    model_free(d->model);
+    free_model(d);
     json_decref(d->tag_indexes);
     device_settings_free(d->settings);
     free(d->forwarding_problem);
@@ -285,19 +355,25 @@ static void free_device(struct live_device *d)
 static void retire_device(struct live_device *d, struct live_device *const *next, size_t next_count)
 {
     const struct device_settings *successor = NULL;
+    bool                          may_publish = service_reads(d) && ownership_is_current();
 
     for (size_t i = 0; i < next_count; i++) {
         if (strcmp(next[i]->settings->topic, d->settings->topic) == 0)
             successor = next[i]->settings;
     }
-    if (successor)
+    if (may_publish && successor)
         model_hand_over(d->model, successor);
-    else
+    else if (may_publish)
         model_set_offline(d->model, "removed", "it is no longer in the settings");
-    if (d->process)
-        process_remove_device(d);
+    service_stop_reading(d);
     log_info(NULL, "device_stopped device=%s", d->settings->name);
     free_device(d);
+}
+
+/* A change of tags publishes, which only the owner may do. */
+static bool can_follow(const struct live_device *d, struct digests digests)
+{
+    return service_reads(d) ? d->digests.identity == digests.identity : d->digests.all == digests.all;
 }
 
 /* Takes the running device of an entry out of the service's list, if it is to go on. */
@@ -306,8 +382,7 @@ static struct live_device *take_running(const struct device_entry *entry, struct
     for (size_t i = 0; i < service.count; i++) {
         struct live_device *d = service.devices[i];
 
-        if (d && strcmp(d->settings->name, entry->name) == 0 &&
-            (!entry->settings || d->digests.identity == digests.identity)) {
+        if (d && strcmp(d->settings->name, entry->name) == 0 && (!entry->settings || can_follow(d, digests))) {
             service.devices[i] = NULL;
             d->is_outdated = !entry->settings;
             return d;
@@ -426,10 +501,10 @@ static void apply_change(struct worker *w, void *change)
 
         free(d->forwarding_problem);
         d->forwarding_problem = forwarding_find_problem(w->conf, d->settings);
-        if (d->settings->driver == &driver_thingspro && !d->gateway)
-            d->gateway = gateway_new(d->settings);
-        else if (!d->gateway && !d->process)
-            process_add_device(d);
+        if (d->role == ROLE_STANDBY && !service_is_clustered()) {
+            d->role = ROLE_OWNER;
+            service_start_reading(d);
+        }
     }
     processes_settle();
     intake_follow_devices();
@@ -439,14 +514,14 @@ static void apply_change(struct worker *w, void *change)
 
 /* ---- on main ---- */
 
-static bool is_clustered(const struct conf *conf)
-{
-    return node_state_expects_peers(conf->data_dir, conf);
-}
-
 static bool has_section(const struct conf *conf)
 {
     return conf->devices && (conf->devices->count > 0 || conf_value_is_scalar(conf->devices));
+}
+
+static bool is_below_level(void)
+{
+    return service_is_clustered() && !node_state_all_know(service.broker->state, LINK_FEATURE_0_8);
 }
 
 void devices_find_invalid(const struct conf *conf, struct conf_report *report)
@@ -455,11 +530,9 @@ void devices_find_invalid(const struct conf *conf, struct conf_report *report)
 
     if (!has_section(conf))
         return;
-    if (is_clustered(conf))
-        conf_report_at(report, conf, CONF_INVALID, "devices",
-                       "this node has joined a cluster, so it reads no devices; move the section to a single broker "
-                       "that has a federation link to the cluster");
-    section_read(conf, report, &list);
+    if (service.broker && service.broker->state && is_below_level())
+        conf_report_at(report, conf, CONF_INVALID, "devices", "%s", BELOW_LEVEL);
+    section_read(conf, node_state_expects_peers(conf->data_dir, conf), report, &list);
     device_list_fini(&list);
 }
 
@@ -491,10 +564,9 @@ static struct change *read_change(const struct conf *conf)
     life.is_in_use = true;
     c = mem_zalloc(sizeof(*c));
     conf_report_init(&report);
-    if (!service.broker->state->membership)
-        section_read(conf, &report, &c->list);
-    else if (has_section(conf))
-        log_error(NULL, "devices_refused reason=clustered_node");
+    section_read(conf, service_is_clustered(), &report, &c->list);
+    if (has_section(conf) && is_below_level())
+        log_error(NULL, "devices_refused reason=\"%s\"", BELOW_LEVEL);
     for (const struct conf_issue *n = report.items; n < report.items + report.count; n++)
         log_at(n->severity == CONF_INVALID ? LOG_ERROR : LOG_WARN, NULL,
                "device_setting_wrong file=%s line=%u key=%s reason=\"%s\"", n->file, n->line, n->key, n->message);
@@ -554,6 +626,8 @@ static void begin_close(struct worker *w, UNUSED void *arg)
         release_main();
         return;
     }
+    if (service_is_clustered()) /* ownership_tick() hands the devices over */
+        return;
     processes_close();
     hold_open(w);
     for (size_t i = 0; i < service.count; i++)
@@ -581,6 +655,7 @@ static void on_worker_stopped(struct worker *w)
         return;
     service.is_closing = service.is_stopped = true;
     processes_stop();
+    ownership_stop();
     stop_timer();
     release_main();
     while (service.count > 0)

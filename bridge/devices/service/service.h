@@ -5,6 +5,7 @@
  * Threads    the service's worker, unless a function says otherwise.
  */
 #include "bridge/devices/model/model.h"
+#include "bridge/devices/service/candidacy.h"
 #include "bridge/devices/service/devices.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/table.h"
@@ -25,7 +26,10 @@ struct live_device {
     struct table_item       item; /* of service.by_id */
     uint32_t                id;
     enum device_role        role;
-    uint64_t                epoch; /* of this node's ownership */
+    uint64_t                role_ms; /* since when, in clock_boottime_ms() */
+    uint64_t                epoch;   /* of this node's ownership */
+    struct candidacy        candidacy;
+    uint32_t                unstored; /* in a cluster: its cycles and ticks whose messages wait for the log */
     struct digests          digests;
     struct device_settings *settings;
     struct model           *model;
@@ -58,6 +62,23 @@ struct live_device *service_find(const char *name);
 struct live_device *service_find_by_id(uint32_t id);
 /* False: the device has no such tag. */
 MUST_USE bool live_device_find_tag(struct live_device *d, struct view name, uint32_t *index);
+/* Thread: any. */
+bool service_is_clustered(void);
+
+/* This node publishes for the device. */
+static inline bool service_reads(const struct live_device *d)
+{
+    return d->role == ROLE_OWNER || d->role == ROLE_LEAVING;
+}
+
+/* The effects of the roles OWNER, STOPPED and STANDBY. processes_settle() is to follow. A standby has a new model and id. */
+void service_start_reading(struct live_device *d);
+void service_stop_reading(struct live_device *d);
+void service_stand_by(struct live_device *d);
+/* As model_set_offline(); it counts in d->unstored. */
+void service_set_offline(struct live_device *d, const char *reason, const char *detail);
+/* Ends what d->unstored has counted. The device may be gone by now. */
+void service_note_commit(uint32_t id, bool stored);
 /* What the device with this id has published was not stored. It may be gone by now. */
 void service_note_loss(uint32_t id);
 /* By the ordinary publish path; it joins the open hold. False: it was refused. */

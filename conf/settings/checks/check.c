@@ -275,12 +275,6 @@ static void check_cluster(const struct conf *c, struct conf_report *r)
     if (how == CONF_DISCOVERY_STATIC && k->static_nodes.seeds.count == 0 && k->bootstrap_expect == 0)
         conf_report_at(r, c, CONF_WARNING, "cluster.static.seeds",
                        "is empty, so this node runs alone and accepts no links");
-    if (c->devices && c->devices->count > 0 &&
-        (how == CONF_DISCOVERY_DNS || how == CONF_DISCOVERY_K8S ||
-         (how == CONF_DISCOVERY_STATIC && (k->static_nodes.seeds.count > 0 || k->bootstrap_expect > 0))))
-        conf_report_at(r, c, CONF_ERROR, "devices",
-                       "a node of a cluster reads no devices; move the section to a single broker that has a "
-                       "federation link to the cluster");
     if (how != CONF_DISCOVERY_MANUAL && how != CONF_DISCOVERY_SINGLETON &&
         c->durable.durability == CONF_DURABILITY_RELAXED)
         conf_report_at(r, c, CONF_ERROR, "durable.durability",

@@ -434,7 +434,7 @@ def test_nanomq_conf_has_the_section_and_a_stop_marks_the_tags(plant):
             assert Watcher(client).next("p/d/state") == {"state": "offline", "reason": "stopped"}
 
 
-def test_check_names_each_wrong_key_and_a_cluster_refuses_the_section(tmp_path):
+def test_check_names_each_wrong_key_and_what_a_cluster_needs(tmp_path):
     (tmp_path / "f").write_text('devices.a { driver = modbus, topic = "a", tcp = "h"\n tags.state.address = 1\n tags.t { address = 1, maks = 5 }\n'
                                 ' tags.u { address = 1, table = input, writable = true }\n}\ndevices.b { driver = modbus, topic = "a", tcp = "h", rack = 1 }\n'
                                 'devices.c { driver = profibus }\ndevices.d { driver = thingspro, topic = d, tags_file = absent.csv }')
@@ -444,8 +444,12 @@ def test_check_names_each_wrong_key_and_a_cluster_refuses_the_section(tmp_path):
                  "devices.b.rack: unknown key", "devices.b.topic: the device a has the same topic", "devices.c.driver: must be one of",
                  "devices.d.source_topic: is required", "devices.d.tags_file: absent.csv"):
         assert line in result.stdout
-    (tmp_path / "f").write_text('cluster { discovery_strategy = static, static.seeds = ["emqx@127.0.0.1"] }\ndevices.a { driver = modbus, topic = a, tcp = h }')
-    assert "devices: a node of a cluster reads no devices" in run("check", "-c", "f", cwd=tmp_path).stdout
+    (tmp_path / "f").write_text('cluster { discovery_strategy = static, static.seeds = ["emqx@127.0.0.1"] }\ndevices.a { driver = modbus, topic = a, tcp = h }\n'
+                                + "".join(f'devices.{name} {{ driver = modbus, topic = {name}, rtu.device = "/dev/ttyS9", nodes = [{nodes}] }}\n'
+                                          for name, nodes in (("b", ""), ("c", "n1, n2"), ("d", "n1"), ("e", "n2, n1"), ("f", "n3"))))
+    problems = [line.partition("devices.")[2] for line in run("check", "-c", "f", cwd=tmp_path).stdout.splitlines() if " devices." in line]
+    assert problems == ["b.nodes: in a cluster, a device on a serial line must name the nodes that are wired to it",
+                        "d.nodes: the device c uses this line with other nodes"]
 
 
 def test_the_manual_names_every_key_of_the_model_and_of_its_two_drivers():
