@@ -429,6 +429,19 @@ static void check_serial_nodes(struct key_reader *r, const struct conf_value *v,
     }
 }
 
+static void warn_of_local_certificates(const struct key_reader *r, const struct conf_value *v,
+                                       const struct device_settings *s)
+{
+    struct key_reader warner = *r;
+    bool              has_files = s->certfile && (s->server_certfile || s->cacertfile);
+
+    warner.severity = CONF_WARNING;
+    if (strcmp(s->driver->name, "opcua") == 0 && strcmp(s->security_policy, "None") != 0 && !has_files)
+        keys_report(&warner, v, "certfile",
+                    "each node has its own pins and generated certificate, so another node may be unable to take "
+                    "this device over; set certfile, and server_certfile or cacertfile");
+}
+
 static struct device_settings *read_device(struct key_reader *r, const char *name, const struct conf_value *v,
                                            const struct device_list *others, bool is_clustered)
 {
@@ -456,6 +469,8 @@ static struct device_settings *read_device(struct key_reader *r, const char *nam
     section_check_device(r, v, s, others);
     if (is_clustered && s->rtu && s->rtu->device)
         check_serial_nodes(r, v, s, others);
+    if (is_clustered && s->nodes.count != 1)
+        warn_of_local_certificates(r, v, s);
     warn_of_unchecked_server(r, v, s);
     ok = r->problems == 0;
     if (!read_tags(r, v, s) || !ok) {

@@ -278,6 +278,8 @@ static bool expire_leases(struct tables_request *r, uint64_t now_ms)
     for (const struct lease_holder *node = self.nodes; node < self.nodes + self.node_count; node++) {
         if (node->session == self.session || now_ms < node->renewed_ms + FAILURE_TIMEOUT_MS(EXPIRY_MS))
             continue;
+        log_limited(LOG_WARN, NULL, "device_lease_expired silent_ms=%llu",
+                    (unsigned long long)(now_ms - node->renewed_ms));
         (void)delete_rows(r, node->session);
         delete_lease(r, node);
         has_changes = true;
