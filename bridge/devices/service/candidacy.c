@@ -5,6 +5,7 @@
 
 #include "bridge/devices/service/service.h"
 #include "broker/core/broker.h"
+#include "broker/lib/base/backoff.h"
 
 enum { ATTEMPT_MS = 5000, FIRST_PAUSE_MS = 60000, LONGEST_PAUSE_MS = 600000, RECEIVING_MS = 2000 };
 
@@ -58,7 +59,7 @@ static void judge_attempt(struct candidacy *c, const struct model *m, uint64_t n
         c->offline_ms = now_ms;
     } else if (!c->has_failed && now_ms >= c->offline_ms + ATTEMPT_MS) {
         c->has_failed = true;
-        c->pause_ms = min_u64(max_u64(2 * c->pause_ms, FIRST_PAUSE_MS), LONGEST_PAUSE_MS);
+        c->pause_ms = backoff_next_ms(c->pause_ms, FIRST_PAUSE_MS, LONGEST_PAUSE_MS);
         c->retry_ms = now_ms + c->pause_ms;
     }
 }

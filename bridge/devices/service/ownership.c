@@ -242,8 +242,7 @@ static bool want_rows_of(struct tables_request *r, const struct live_device *d, 
     bool                    claims = may_claim && is_free && is_chosen(d), has_changes = false;
 
     if (!service.is_closing)
-        has_changes =
-            want_row(r, owner_key_of_candidate(d->candidacy.unit, self.session), candidacy_rank(d, now_ms));
+        has_changes = want_row(r, owner_key_of_candidate(d->candidacy.unit, self.session), candidacy_rank(d, now_ms));
     if (claims || (d->role != ROLE_STANDBY && unit))
         has_changes |= want_row(r, owner_key_of_owner(view_of(d->candidacy.unit)), self.planned_index);
     if (claims || (d->role != ROLE_STANDBY && device))

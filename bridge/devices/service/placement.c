@@ -52,7 +52,8 @@ static void count_unit(struct placement *p, const struct unit *u)
     }
 }
 
-static bool is_better(struct placement *p, const struct unit *u, const struct owner_row *c, const struct owner_row *best)
+static bool is_better(struct placement *p, const struct unit *u, const struct owner_row *c,
+                      const struct owner_row *best)
 {
     const struct lease_holder *node = node_of(p, c);
 

@@ -276,8 +276,8 @@ static void on_tick(UNUSED evutil_socket_t fd, UNUSED short what, void *worker)
         report_states(w->now_ms);
     }
     is_at_rest = processes_are_gone() && ownership_is_idle();
-    if (life.is_awaited && ((is_at_rest && commands_are_done() && !life.is_storing_last_states) ||
-                            ++life.closing_ticks >= CLOSE_TICKS))
+    if (life.is_awaited &&
+        ((is_at_rest && commands_are_done() && !life.is_storing_last_states) || ++life.closing_ticks >= CLOSE_TICKS))
         release_main();
     if (service.count == 0 && is_at_rest && !life.is_awaited)
         stop_timer();
