@@ -189,7 +189,7 @@ endif()
 # It has the sources of the folder, and of each sub-folder that is not a library itself. broker/lib/base/log.h lists the
 # log components.
 set(PROGRAM_SOURCES bridge/devices/plant/modbus_main.c broker/edge/static_start.c broker/main.c conf/settings/output/docgen.c loadtest/main.c)
-list(APPEND PROGRAM_SOURCES loadtest/plantsim/plantsim_main.c)
+list(APPEND PROGRAM_SOURCES loadtest/floor.c loadtest/plantsim/plantsim_main.c)
 file(STRINGS CMakeLists.txt MS_LIBRARIES REGEX "^ms_library\\(")
 list(TRANSFORM MS_LIBRARIES REPLACE "^ms_library\\(([^ ]+) .*" "\\1")
 
@@ -375,6 +375,9 @@ endif()
 if(EXISTS ${CMAKE_SOURCE_DIR}/loadtest/main.c)
     add_executable(mainspring-bench loadtest/main.c)
     target_link_libraries(mainspring-bench PRIVATE ms_loadtest)
+    add_executable(mainspring-floor loadtest/floor.c)
+    target_link_libraries(mainspring-floor PRIVATE ms_flags pthread)
+    add_dependencies(mainspring-bench mainspring-floor)
 endif()
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/conf/settings/output/docgen.c)

@@ -25,6 +25,7 @@ those that begin with "auth" what logins cost (login.py), in seven, and with
 Those with "cloud" measure three nodes on slow disks, and the cost of a quiet cluster (cloud.py), in nine.
 Those with "devices" measure devices and commands (bench_devices.py); their targets are for the static file, named by MAINSPRING_BIN.
 Those with "streams" measure writing into streams and reading them (streams.py), in eight.
+Those with "p2p" measure many persistent clients that each send little (p2p.py), in eight.
 Those with "overload" measure slow clients and large stores on a small machine (overload.py), in about five.
 Those with "road" send readings from gateways through three nodes to the lake (road.py), in five.
 The rows of DIAGNOSTIC, "cliffs" (cliffs.py), "million" (million.py), "scale" (scale.py), "flash" (flash.py) and "factory" (plantsim/bench_factory.py) run only when --only names them.
@@ -62,6 +63,7 @@ from rows import flash
 from rows import login
 from rows import million
 from rows import overload
+from rows import p2p
 from rows import road
 from rows import rules
 from rows import streams
@@ -416,6 +418,7 @@ TABLES = {"durable": ("durable work", durable.RUNS), "auth": ("logins", login.RU
           "azure": ("Azure's simulators", bench_azure.RUNS)}
 TABLES["devices"] = ("devices", bench_devices.RUNS | bench_quantumx.RUNS)
 TABLES["cloud"] = ("three nodes, cloud disks and light load", cloud.RUNS)
+TABLES["p2p"] = ("many persistent clients that send little", p2p.RUNS)
 TABLES["streams"] = ("streams", streams.RUNS)
 TABLES["overload"] = ("overload", overload.RUNS)
 TABLES["road"] = ("from the gateways to the lake", road.RUNS)
