@@ -21,6 +21,7 @@
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/interest/interest_far.h"
 #include "broker/core/durable/session/cursor_repair.h"
+#include "broker/core/durable/session/progress_steps.h"
 #include "broker/core/durable/session/qos0_cutoff.h"
 #include "broker/core/durable/session/qos0_late.h"
 #include "broker/core/durable/session/session_far.h"
@@ -79,7 +80,7 @@ void durable_worker_start(struct worker *w)
     log_channels_init(&w->durable->all_channels);
     if (w->broker->durable->rounds)
         log_channels_join_rounds(&w->durable->all_channels, w);
-    list_init(&w->durable->dirty);
+    w->durable->progress = progress_steps_new(w, w->broker->durable->placement.shards);
     list_init(&w->durable->catching_up);
     list_init(&w->durable->handovers);
     list_init(&w->durable->finding_later);
@@ -125,6 +126,7 @@ void durable_worker_stop(struct worker *w)
     group_progress_stop(w);
     buffer_fini(&w->durable->served);
     stream_worker_free(w->durable->streams);
+    progress_steps_free(w->durable->progress);
     free(w->durable);
     w->durable = NULL;
 }
@@ -191,7 +193,7 @@ void durable_turn_end(struct worker *w)
     if (!dw)
         return;
     if (dw->fed_bytes >= PROGRESS_BYTES)    /* what is acknowledged leaves memory before a checkpoint writes it */
-        durable_commit_progress(w);
+        progress_steps_flush(dw->progress);
     log_channels_flush(&dw->all_channels);
 }
 
@@ -281,7 +283,7 @@ void durable_tick(struct worker *w)
     if (!w->durable)
         return;
     durable_requests_retry(w);
-    durable_commit_progress(w);
+    progress_steps_tick(w->durable->progress);
     shed(w);
     read_later(w);
     if (w->durable->awaits_horizon)    /* the state thread gives up on a late shard when it has a turn */

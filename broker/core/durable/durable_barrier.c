@@ -5,6 +5,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/feed_reader.h"
 #include "broker/core/durable/feed/log_feed.h"
+#include "broker/core/durable/session/progress_steps.h"
 #include "broker/core/worker.h"
 
 #if MAINSPRING_TEST_CONTROLS
@@ -12,7 +13,7 @@
 void durable_barrier_flush(struct worker *w)
 {
     if (w->durable)
-        durable_commit_progress(w);
+        progress_steps_flush(w->durable->progress);
 }
 
 /* A proposal is answered when it is applied here, and with it every entry that any node committed before. */

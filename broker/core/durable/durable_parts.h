@@ -51,7 +51,7 @@ struct durable_worker {
     struct log_channel **channels;      /* [shards], made on first use */
     struct log_channels  all_channels;
     struct table         filters;       /* struct feed_filter */
-    struct list          dirty;         /* durable sessions with progress to commit */
+    struct progress_steps *progress;    /* durable sessions with progress to commit */
     struct list          catching_up;   /* struct catch_up of durable_claim.c: claims that wait for what other nodes did */
     struct list          handovers;     /* struct look of durable_claim.c: claims that wait for another node to let go */
     struct list          finding_later; /* struct window_messages: a big message of theirs waits for room */
@@ -89,7 +89,7 @@ struct durable_session {
     bool            in_memory;          /* also while it is away: WANTS_PRESENCE */
     unsigned        retained;           /* subscriptions that are owed retained messages, as their rows say */
     bool            will_leaves;        /* its will is on its way into the log; the row has it until then */
-    struct node     dirty;              /* durable_worker.dirty */
+    struct node     dirty;              /* durable_worker.progress */
     struct cursor_schedule schedule;
     struct list     changed;            /* subscriptions with something the log does not know yet */
     struct list     walks;              /* struct retained_walk */
@@ -192,8 +192,8 @@ void durable_pending_done(struct durable_session *ds);
 /* Perhaps nothing is under way any more: whoever waits for that goes on. ds may be gone after it. */
 void durable_session_idle(struct durable_session *ds);
 void durable_mark_dirty(struct durable_session *ds);
-/* PROG of all sessions of the worker that are dirty, and then the floors. */
-void durable_commit_progress(struct worker *w);
+/* PROG of the first `most` sessions, which leave the list, and then the floors. */
+void durable_commit_progress(struct worker *w, struct list *dirty, size_t most);
 /* A PROG being written: items are appended to its commands, and after each durable_progress_next() sends it and begins
  * another when it is long. */
 enum { PROGRESS_SLICE = 256 * KIB };

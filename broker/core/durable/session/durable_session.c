@@ -9,6 +9,7 @@
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/durable_queue.h"
+#include "broker/core/durable/session/progress_steps.h"
 #include "broker/core/durable/session/qos0_order.h"
 #include "broker/core/durable/session/session_counters.h"
 #include "broker/core/hook.h"
@@ -245,7 +246,7 @@ void durable_attach(struct session *s, const struct claim *claim)
 void durable_mark_dirty(struct durable_session *ds)
 {
     if (ds->session && !node_linked(&ds->dirty))
-        list_push_back(&ds->worker->durable->dirty, &ds->dirty);
+        progress_steps_add(ds->worker->durable->progress, ds);
 }
 
 void durable_put_cursor(struct buffer *command, const struct durable_cursor *c)
@@ -314,14 +315,14 @@ static void progress_done(struct session_request *r, struct worker *w)
         durable_begin_floors(w);
 }
 
-void durable_commit_progress(struct worker *w)
+void durable_commit_progress(struct worker *w, struct list *dirty, size_t most)
 {
     struct durable_worker *dw = w->durable;
 
     group_progress_commit(w);    /* first: else a crash leaves a message assigned that no window has any more */
     dw->fed_bytes = 0;
-    while (!list_empty(&dw->dirty)) {
-        struct durable_session *ds = NODE_OWNER(list_first(&dw->dirty), struct durable_session, dirty);
+    for (; most > 0 && !list_empty(dirty); most--) {
+        struct durable_session *ds = NODE_OWNER(list_first(dirty), struct durable_session, dirty);
         struct session_request *r;
 
         if (!ds->attached) {    /* another epoch is being claimed, and would refuse what this one says: durable_attach() */
@@ -331,7 +332,7 @@ void durable_commit_progress(struct worker *w)
         if (UNLIKELY(ds->import))
             durable_import_end(ds);
         r = put_progress(ds, durable_progress_begin(ds));
-        if (list_empty(&dw->dirty))
+        if (most == 1 || list_empty(dirty))
             r->done = progress_done;
         session_request_send(r);
     }
