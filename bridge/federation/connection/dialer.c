@@ -45,12 +45,13 @@ struct dialer {
     pthread_t        thread;
     bool             has_thread;
     int              wake_fd;
-    char             client_id[40];    /* new in each process, so that a copy of the disk is another client */
+    uint64_t         created_ms;
     atomic_ullong    wanted_dial;      /* a connection of an earlier dial ends */
 
     /* under `lock`, from the worker and main to the thread */
     pthread_mutex_t      lock;
     struct link_settings newest;
+    char                 client_id[40];    /* new in each process, so that a copy of the disk is another client */
     uint64_t             connection;   /* counts them; the rest is about the latest */
     struct buffer        output;
     bool                 is_closed;
@@ -114,9 +115,14 @@ static void open_news(struct letter *l, void *owner)
     struct dialer *d = n->dialer;
 
     if (n->kind == NEWS_CONNECTED) {
+        char client_id[sizeof(d->client_id)];
+
+        (void)pthread_mutex_lock(&d->lock);
+        memcpy(client_id, d->client_id, sizeof(client_id));
+        (void)pthread_mutex_unlock(&d->lock);
         d->session_connection = n->connection;
         d->session = fed_session_new(owner, d->peer, (struct fed_transport){ send_bytes, close_connection, d },
-                                     &(struct fed_endpoint){ .process = view_of(d->client_id),
+                                     &(struct fed_endpoint){ .process = view_of(client_id),
                                                              .address = buffer_view(&n->bytes),
                                                              .cert_expires_ms = n->cert_expires_ms,
                                                              .policy = fed_policy(d->peer),
@@ -371,6 +377,19 @@ static bool has_new_identity(const struct dialer *d)
     return d->settings.link && d->settings.link->enrolled && stamp_files(d) != d->files_stamp;
 }
 
+/* With the client ID of the node that had the link, this one takes its connection over, and need not wait until that has timed out. A
+ * copy of the cluster's disks has only reports from before its start. */
+static void inherit_client_id(struct dialer *d)
+{
+    struct fed_report report = fed_peer_report(d->peer);
+
+    if (!fed.broker->state->membership || report.last_seen_ms <= d->created_ms)
+        return;
+    (void)pthread_mutex_lock(&d->lock);
+    fed_copy_text(d->client_id, sizeof(d->client_id), view_of(report.process));
+    (void)pthread_mutex_unlock(&d->lock);
+}
+
 /* Decorrelated jitter, so that sites do not return all at once. A link that has worked for a while returns at once. */
 static void *run_dialer(void *arg)
 {
@@ -389,6 +408,7 @@ static void *run_dialer(void *arg)
             wait_for_work(d, -1, now_ms < due_ms ? due_ms - now_ms : d->settings.link ? LOOK_MS / 4 : LOOK_MS);
             continue;
         }
+        inherit_client_id(d);
         conf = d->settings.link;
         pause_ms = max_u64(pause_ms, conf->reconnect_min);
         for (bool is_connected = connect_uplink(d, &u); is_connected; is_connected = u.stream != NULL)
@@ -420,6 +440,7 @@ static struct dialer *add_dialer(struct fed_peer *p)
     struct dialer *d = mem_zalloc(sizeof(*d));
 
     d->peer = p;
+    d->created_ms = clock_unix_ms();
     d->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     fed_client_id_make(d->client_id);
     (void)pthread_mutex_init(&d->lock, NULL);

@@ -4,14 +4,19 @@
 #include <inttypes.h>
 
 #include "bridge/federation/lanes/queue_size.h"
+#include "bridge/federation/lanes/store.h"
 #include "bridge/fleet/cloud/history.h"
 #include "broker/core/broker.h"
+#include "broker/core/durable/durable.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/loss/message_loss.h"
+#include "broker/store/node_state.h"
 #include "storage/db/disk_reserve.h"
+
+enum { READ_MAX_MS = 1000, RETRY_MS = 50 };
 
 /* The free disk is rounded up, because the peer writes each change of a backlog to its log. */
 static uint64_t reported_limit(struct fed_peer *p, enum lane lane)
@@ -24,7 +29,7 @@ static uint64_t reported_limit(struct fed_peer *p, enum lane lane)
     return max_u64((capacity + step - 1) / step, 1) * step;
 }
 
-struct fed_heartbeat fed_heartbeat_of(struct fed_peer *p)
+static struct fed_heartbeat describe_lanes(struct fed_peer *p, const struct lanes_state *state)
 {
     struct fed_heartbeat h = { .rejected = atomic_load(&p->rejected) };
     struct disk_space    space;
@@ -35,16 +40,21 @@ struct fed_heartbeat fed_heartbeat_of(struct fed_peer *p)
     }
     fed_lock();
     for (unsigned lane = 0; lane < LANES; lane++) {
-        const struct lane_backlog *out = &p->stored.out[lane];
+        const struct lane_backlog *out = &state->out[lane];
         int64_t                    oldest_unix_ms = (int64_t)out->oldest_ms + store_clock_offset_ms();
 
         h.backlog[lane] = (struct fed_backlog){ out->messages, out->bytes, 0, reported_limit(p, (enum lane)lane) };
         if (out->oldest_ms) /* readers take its distance from the present as the age */
             h.backlog[lane].oldest_ms = oldest_unix_ms > 0 ? (uint64_t)oldest_unix_ms : 1;
     }
-    h.received = p->stored.in.totals;
+    h.received = state->in.totals;
     fed_unlock();
     return h;
+}
+
+struct fed_heartbeat fed_heartbeat_of(struct fed_peer *p)
+{
+    return describe_lanes(p, &p->stored);
 }
 
 static uint64_t sample_rate(struct fed_rate *last, uint64_t messages, uint64_t now_ms)
@@ -99,15 +109,13 @@ void fed_heartbeat_resumed(struct fed_session *s)
     (void)fed_heartbeat_run(s);
 }
 
-uint64_t fed_heartbeat_run(struct fed_session *s)
+static void send_heartbeat(struct fed_session *s, const struct lanes_state *state)
 {
     struct fed_link *l = &s->link;
     struct fed_frame f = { .type = FED_HEARTBEAT };
 
-    if (l->now.clock_ms < s->heartbeat_due_ms)
-        return s->heartbeat_due_ms;
     s->heartbeat_due_ms = l->now.clock_ms + l->heartbeat_ms;
-    f.heartbeat = fed_heartbeat_of(s->peer);
+    f.heartbeat = describe_lanes(s->peer, state);
     f.heartbeat.received = l->stored.in.totals;
     fed_link_send(l, &f);
     s->report.receive_rate = sample_rate(&s->received, l->stored.in.totals.messages, l->now.clock_ms);
@@ -115,6 +123,46 @@ uint64_t fed_heartbeat_run(struct fed_session *s)
         publish_report(s);
     s->has_sent_heartbeat = true;
     s->has_reported_backlog = false;
+}
+
+static void on_backlog_read(void *arg, const struct lanes_state *state, UNUSED const struct lane_reading *reading)
+{
+    struct fed_session *s = arg;
+
+    fed_session_touch(s);
+    s->pending--;
+    if (state && !s->is_stopped && s->link.phase == FED_LINK_RUNNING &&
+        s->link.now.clock_ms - s->backlog_asked_ms <= READ_MAX_MS)
+        send_heartbeat(s, state);
+    s->backlog_asked_ms = 0;
+}
+
+/* The other side takes the backlog for at most 2 s old (progress.c). A node that is cut off, or has stood still, knows nothing of what
+ * the others have acknowledged since. With a lease, its replica is at most 1 s behind. Without a replica, it asks the leader. */
+static void read_backlog_for_heartbeat(struct fed_session *s)
+{
+    struct durable *d = fed.broker->durable;
+    uint16_t        shard = fed_peer_shard(s->peer);
+    bool            may_be_behind = durable_has(d, shard) && cluster_lease_lapsed_ms(d->cluster, shard) > 0;
+
+    s->heartbeat_due_ms = s->link.now.clock_ms + RETRY_MS;
+    if (s->backlog_asked_ms || may_be_behind)
+        return;
+    s->backlog_asked_ms = s->link.now.clock_ms;
+    s->pending++;
+    fed_store_read(s->worker, s->peer, LANE_HIGH, 0, 0, on_backlog_read, s);
+}
+
+uint64_t fed_heartbeat_run(struct fed_session *s)
+{
+    bool proves_progress = s->peer->role == FED_LINK || s->policy->shares_fleet;
+
+    if (s->link.now.clock_ms < s->heartbeat_due_ms)
+        return s->heartbeat_due_ms;
+    if (proves_progress && fed.broker->state->membership)
+        read_backlog_for_heartbeat(s);
+    else
+        send_heartbeat(s, &s->peer->stored);
     return s->heartbeat_due_ms;
 }
 

@@ -102,6 +102,7 @@ struct fed_session {
     uint64_t               broker_id;      /* the peer's */
     struct buffer          hello;          /* a site's HELLO frame, until the peer is claimed */
     uint64_t               heartbeat_due_ms;
+    uint64_t               backlog_asked_ms;   /* heartbeat.c: of the read that the next heartbeat waits for; or 0 */
     uint64_t               poll_due_ms;
     uint64_t               slowed_until_ms;    /* by the worker's clock; no slice is delivered before */
     struct fed_route_barrier {
