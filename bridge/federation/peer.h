@@ -117,6 +117,7 @@ struct fed_health {
     bool     is_known;
     uint64_t clients, alarm_count;
     int64_t  clock_offset_s;
+    uint64_t device_topics; /* a hash of the names and topics of its devices; 0: it has none */
     char     alarms[200]; /* their names, as far as they fit */
     char     bundle[32];  /* the version in force */
 };

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "bridge/federation/status/filter_revision.h"
 #include "bridge/federation/status/progress.h"
 #include "bridge/fleet/cloud/installed.h"
 #include "bridge/fleet/cloud/operator.h"
@@ -10,10 +11,11 @@
 #include "bridge/fleet/cloud/waves.h"
 #include "bridge/fleet/layers.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/expr/json_text.h"
 
 /* Each is { name: [details, message] } of the alarms that are raised. */
-static json_t *of_sites, *of_rollouts;
+static json_t *of_sites, *of_devices, *of_rollouts;
 
 /* Takes over `now`. */
 static void replace_alarms(json_t **raised, json_t *now)
@@ -86,6 +88,97 @@ static void add_refusals(json_t *now)
     json_decref(refused);
 }
 
+/* Changes with the site's device topics, and with the filters that decide whether they cross. 0: its devices do not count. */
+static uint64_t hash_devices(struct fed_peer *p)
+{
+    uint64_t hash;
+
+    if (fed_policy(p)->standing != FED_ACTIVE || !fed_progress_is_live_site(p))
+        return 0;
+    fed_lock();
+    hash = p->report.capabilities & FED_CAN_CONTROL ? p->health.device_topics : 0;
+    if (hash)
+        hash = hash_mix(hash ^ (uintptr_t)fed_policy(p->via ? p->via : p),
+                        p->id ^ fed_filters_hash(buffer_view(&p->contract.inbound)));
+    fed_unlock();
+    return hash;
+}
+
+/* Plants may use the same topic for readings that stay local. */
+static bool sends_readings(struct fed_peer *p, const char *topic)
+{
+    struct buffer filter = { 0 };
+    bool          sends;
+
+    buffer_printf(&filter, "%s/#", topic);
+    fed_lock();
+    sends = fed_rules_overlap(buffer_view(&p->contract.inbound), buffer_view(&filter)) &&
+            fed_rules_overlap(buffer_view(&fed_policy(p->via ? p->via : p)->may_send), buffer_view(&filter));
+    fed_unlock();
+    buffer_fini(&filter);
+    return sends;
+}
+
+/* Both are { site, device, topic }. */
+static void add_duplicate(json_t *now, json_t *device, const json_t *other)
+{
+    char name[300];
+
+    (void)snprintf(name, sizeof(name), "federation_duplicate_device/%s/%s", json_text_at(device, "site"),
+                   json_text_at(device, "device"));
+    (void)json_object_set_new(
+        now, name,
+        json_pack("[O, o]", device,
+                  json_sprintf("sites %s and %s both report a device with the topic %s", json_text_at(device, "site"),
+                               json_text_at(other, "site"), json_text_at(device, "topic"))));
+}
+
+/* `first` has the first device of each topic. */
+static void add_duplicates_of_site(json_t *now, json_t *first, struct fed_peer *p)
+{
+    json_t *health = fleet_row_get(ROW_HEALTH, p->name), *reported;
+    size_t  i;
+
+    json_array_foreach(json_object_get(health, "devices"), i, reported) {
+        const char *topic = json_text_at(reported, "topic");
+        json_t     *other = json_object_get(first, topic);
+        json_t     *device = json_pack("{s:s, s:s, s:s}", "site", p->name, "device", json_text_at(reported, "name"), "topic", topic);
+        bool        counts = *topic && sends_readings(p, topic);
+
+        if (counts && !other) {
+            (void)json_object_set(first, topic, device);
+        } else if (counts && !fleet_text_is(other, "site", p->name)) {
+            add_duplicate(now, device, other);
+            add_duplicate(now, other, device);
+        }
+        json_decref(device);
+    }
+    json_decref(health);
+}
+
+/* The reports of all sites are parsed only after a change. */
+static void follow_devices(void)
+{
+    static uint64_t compared;
+    uint64_t        hash = 0;
+    json_t         *now, *first;
+
+    FED_EACH_KNOWN(p)
+    hash += hash_devices(p);
+    if (hash == compared)
+        return;
+    compared = hash;
+    now = json_object();
+    first = json_object();
+    FED_EACH_KNOWN(p)
+    {
+        if (hash_devices(p))
+            add_duplicates_of_site(now, first, p);
+    }
+    json_decref(first);
+    replace_alarms(&of_devices, now);
+}
+
 void fleet_alarms_follow_sites(void)
 {
     json_t *now = json_object();
@@ -102,6 +195,7 @@ void fleet_alarms_follow_sites(void)
     }
     add_refusals(now);
     replace_alarms(&of_sites, now);
+    follow_devices();
 }
 
 static void add_if_unproven(json_t *now, const struct fleet_snapshot *s, const struct fleet_rollout *r)
@@ -201,6 +295,7 @@ void fleet_alarms_follow_rollouts(const struct fleet_snapshot *s, const struct c
 void fleet_alarms_close(void)
 {
     json_decref(of_sites);
+    json_decref(of_devices);
     json_decref(of_rollouts);
-    of_sites = of_rollouts = NULL;
+    of_sites = of_devices = of_rollouts = NULL;
 }

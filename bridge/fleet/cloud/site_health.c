@@ -5,6 +5,7 @@
 #include "bridge/fleet/cloud/rows.h"
 #include "bridge/fleet/release.h"
 #include "broker/core/worker.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/expr/json_text.h"
 
 enum field_type { NUMBER, FLAG, TEXT, TEXTS, OBJECT, OBJECTS };
@@ -22,7 +23,8 @@ static const struct field alarm_fields[] = { { "name", TEXT, 100, NULL }, { "mes
 
 static const struct field device_fields[] = {
     { "name", TEXT, WORD_MAX, NULL }, { "driver", TEXT, 16, NULL },    { "state", TEXT, 16, NULL }, { "reason", TEXT, 160, NULL },
-    { "tags", NUMBER, 0, NULL },      { "bad_tags", NUMBER, 0, NULL }, { NULL, NUMBER, 0, NULL },
+    { "tags", NUMBER, 0, NULL },      { "bad_tags", NUMBER, 0, NULL }, { "topic", TEXT, 512, NULL },
+    { NULL, NUMBER, 0, NULL },
 };
 
 static const struct field health_fields[] = {
@@ -234,6 +236,19 @@ void fleet_health_store(struct worker *w, const char *site, struct view said)
     json_decref(parsed);
 }
 
+static uint64_t hash_device_topics(const json_t *devices)
+{
+    uint64_t hash = 0;
+
+    for (size_t i = 0; i < json_array_size(devices); i++) {
+        const char *name = json_text_at(json_array_get(devices, i), "name");
+        const char *topic = json_text_at(json_array_get(devices, i), "topic");
+
+        hash = hash_bytes_seeded(topic, strlen(topic), hash_bytes_seeded(name, strlen(name), hash));
+    }
+    return hash;
+}
+
 void fleet_health_refresh(struct view site)
 {
     struct fed_peer  *p = fed_known_site(site);
@@ -246,6 +261,7 @@ void fleet_health_refresh(struct view site)
                                  .alarm_count = fleet_number(row, "alarm_count"),
                                  .clock_offset_s = json_integer_value(json_object_get(row, "clock_offset_s")) };
 
+    health.device_topics = hash_device_topics(json_object_get(row, "devices"));
     for (size_t i = 0; i < json_array_size(alarms); i++)
         buffer_printf(&names, "%s%s", i ? ", " : "", json_text_at(json_array_get(alarms, i), "name"));
     fed_copy_text(health.alarms, sizeof(health.alarms), buffer_view(&names));

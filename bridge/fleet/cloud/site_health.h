@@ -3,7 +3,7 @@
  * site_health.h - what a gateway says of itself. The cloud keeps only known fields, each with its type and a bounded size.
  *
  *   health     { clients, clock_offset_s, alarm_count, alarms: [{ name, message }], device_count, devices_offline,
- *                devices: [{ name, driver, state, reason, tags, bad_tags }] }
+ *                devices: [{ name, driver, state, reason, tags, bad_tags, topic }] }
  *   refusals   { rows }, the newest first, as GET /refusals has them
  *   progress   { functions, authorities, bundle: STEP, update: STEP, findings, awaits_finish }, which decides how rollouts go on.
  *              For the last two, see gateway/findings.h.
