@@ -10,6 +10,7 @@
 #include "broker/lib/base/status.h"
 
 struct broker;
+struct conf;
 struct conf_source;
 
 /* What a gateway or the cloud did on behalf of the other, for the audit log. */
@@ -32,6 +33,8 @@ struct fleet_host {
     void (*run_command)(struct view words, struct buffer *text, int *exit_code);
     void (*audit)(struct broker *b, const struct fleet_audit *entry);
     json_t *(*devices)(void);
+    /* The answer of the REST API, which covers all nodes; NULL: it has failed. */
+    json_t *(*get)(const char *path);
     /* { ID: its metrics, their sums `errors` and `successes`, and the `reason` and `last_at` of its latest failure } */
     json_t *(*rule_metrics)(void);
 };
@@ -41,6 +44,9 @@ void fleet_open(const struct fleet_host *host);
 void fleet_close(void);
 /* Whether this gateway admits no client until it has its bundles (gateway/closure.h). Thread: any. */
 bool fleet_is_closed(void);
+/* Shares an enrolment between the nodes of a cluster (gateway/cluster_files.h). Before the node serves, after each SIGUSR1, and once a
+ * second. True: the link's settings have changed, and need a reload. */
+MUST_USE bool fleet_follow_cluster(const struct broker *b);
 
 /* ---- the process of a gateway (gateway/launch.c) ---- */
 
@@ -58,10 +64,10 @@ int fleet_exit_code(int code);
 
 /* ---- commands; each returns the exit code ---- */
 
-/* `token` "-": it is read from standard input. `proxy` and `signing_key` may be NULL.
+/* `token` "-": it is read from standard input. `conf`, `proxy` and `signing_key` may be NULL.
  * `replaces`: the gateway may be enrolled as another site. `*is_closed`: it admits no client until it has its bundles. */
-int fleet_join(const struct conf_source *source, const char *token, const char *proxy, const char *signing_key,
-               bool replaces, bool *is_closed);
+int fleet_join(const struct conf_source *source, const struct conf *conf, const char *token, const char *proxy,
+               const char *signing_key, bool replaces, bool *is_closed);
 /* `mainspring sign WORDS`. */
 int fleet_sign(int count, char **words);
 

@@ -334,7 +334,7 @@ static bool link_would_lock_out(const struct conf_source *source)
 }
 
 /* The links are left out, because one that waits for `join` has no server yet. */
-static void use_node_proxy(const struct conf_source *source)
+static struct conf *load_without_links(const struct conf_source *source)
 {
     struct conf_source without_links = *source;
     const char       **overrides = mem_alloc((source->override_count + 1) * sizeof(*overrides));
@@ -346,11 +346,11 @@ static void use_node_proxy(const struct conf_source *source)
     overrides[without_links.override_count++] = "federation=null";
     without_links.overrides = overrides;
     conf_report_init(&report);
-    if (conf_load(&without_links, &conf, &report) == ST_OK)
-        proxy_set_for_node(conf);
+    if (conf_load(&without_links, &conf, &report) != ST_OK)
+        conf = NULL;
     conf_report_fini(&report);
-    conf_unref(conf);
     free(overrides);
+    return conf;
 }
 
 int edge_join(const struct conf_source *source, const char *token, const char *proxy, const char *signing_key,
@@ -360,14 +360,17 @@ int edge_join(const struct conf_source *source, const char *token, const char *p
     char       *dir = conf_find_data_dir(source);
     bool        locks_out = link_would_lock_out(source), is_closed = false;
     int         code = 1;
+    struct conf *conf = load_without_links(source);
 
-    use_node_proxy(source);
+    if (conf)
+        proxy_set_for_node(conf);
     if (locks_out && ctl_client_pid(dir) > 0)
         (void)fputs("mainspring: not joined, because the link would lock out clients of the running gateway. Set "
                     "passwords, or " CONF_ALLOW_ANONYMOUS_ADVICE ".\n",
                     stderr);
     else
-        code = fleet_join(source, token, proxy, signing_key, replaces, &is_closed);
+        code = fleet_join(source, conf, token, proxy, signing_key, replaces, &is_closed);
+    conf_unref(conf);
     if (code == 0 && locks_out && !is_closed)
         (void)puts("With the link, other hosts need a login. Set passwords, or " CONF_ALLOW_ANONYMOUS_ADVICE ".");
     if (code == 0 && ctl_client_pid(dir) > 0) {

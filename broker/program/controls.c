@@ -18,6 +18,7 @@
 #include "broker/core/node/pending_restart.h"
 #include "broker/ctl/ctl.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/program/logging.h"
 
 static enum status reload_node(struct broker *b, bool checks)
@@ -37,12 +38,23 @@ enum status controls_reload(struct broker *b)
     return reload_node(b, true);
 }
 
-void controls_reload_on_signal(struct broker *b)
+static void reload_for(struct broker *b, const char *author)
 {
-    struct audit_author outer = audit_set_author((struct audit_author){ .from = "signal" });
+    struct audit_author outer = audit_set_author((struct audit_author){ .from = author });
 
     (void)controls_reload(b);
     (void)audit_set_author(outer);
+}
+
+void controls_reload_on_signal(struct broker *b)
+{
+    reload_for(b, "signal");
+}
+
+void controls_follow_enrolment(struct broker *b)
+{
+    if (fleet_follow_cluster(b))
+        reload_for(b, "cluster");
 }
 
 /* For a change that has passed the check already, and for the return to earlier settings. */
@@ -109,6 +121,16 @@ static void audit_for_fleet(struct broker *b, const struct fleet_audit *e)
     conf_unref(conf);
 }
 
+static json_t *get_from_api(const char *path)
+{
+    struct buffer text = { 0 };
+    bool          is_ok = admin_request(admin, "GET", path, NULL, &text) == 200;
+    json_t       *answer = is_ok ? json_text_read(buffer_view(&text), 0, NULL) : NULL;
+
+    buffer_fini(&text);
+    return answer;
+}
+
 const struct fleet_host controls_for_fleet = { .on_main = on_main,
                                                .reload = controls_reload,
                                                .restore = reload_unchecked,
@@ -117,6 +139,7 @@ const struct fleet_host controls_for_fleet = { .on_main = on_main,
                                                .run_command = run_cloud_command,
                                                .audit = audit_for_fleet,
                                                .devices = devices_summary,
+                                               .get = get_from_api,
                                                .rule_metrics = bridge_rule_outcomes };
 
 void controls_stop(struct broker *b)

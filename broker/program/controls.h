@@ -24,3 +24,5 @@ void controls_stop(struct broker *b);
 enum status controls_reload(struct broker *b);
 /* The same for SIGHUP, which the audit log then names. */
 void controls_reload_on_signal(struct broker *b);
+/* Takes over the link of an enrolment that another node of the cluster has made. */
+void controls_follow_enrolment(struct broker *b);

@@ -74,6 +74,7 @@ static void wait_for_the_end(struct broker *b, const sigset_t *signals)
             shutdown_begin();
             return;
         }
+        controls_follow_enrolment(b);
     }
 }
 
@@ -84,8 +85,10 @@ static enum status serve_with_shared_settings(struct broker *b)
 
     shared_settings_start(controls_admin(b), b);
     st = shared_settings_wait_until_usable();
-    if (st == ST_OK)
+    if (st == ST_OK) {
+        controls_follow_enrolment(b);
         st = broker_serve(b);
+    }
     if (st != ST_OK)
         shared_settings_stop();
     return st;

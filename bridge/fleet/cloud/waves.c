@@ -126,8 +126,15 @@ static bool is_on_trial(const struct fleet_rollout *r, const struct fleet_site *
            fleet_list_has(json_object_get(step, "offers"), r->release.digest.text);
 }
 
+bool fleet_site_is_cluster(const struct fleet_site *site)
+{
+    return fleet_list_has(json_object_get(site->progress, "functions"), "cluster");
+}
+
 const char *fleet_rollout_stage(const struct fleet_rollout *r, const struct fleet_site *site)
 {
+    if (fleet_site_is_cluster(site) && !is_set(r, "reverted"))
+        return "unavailable";
     if (!site->progress)
         return fed_peer_report(site->peer).connects > 0 && !fed_policy(site->peer)->enrolment ? "unavailable"
                                                                                               : "pending";

@@ -36,14 +36,14 @@ int64_t fleet_clock_offset_s(void)
     return cloud.steady_offset_us ? offset_us / 1000000 : 0;
 }
 
-void fleet_cloud_time_tick(void)
+void fleet_cloud_time_tick(bool may_follow)
 {
     int64_t offset_s = fleet_clock_offset_s();
     bool    is_wrong = llabs(offset_s) > OFFSET_MAX_S, was_followed = cloud.is_followed;
     char    message[200];
 
-    cloud.is_followed =
-        is_wrong && (was_followed || clock_system_us() / 1000 < EARLIEST_MS || store_clock_age_is_unknown(1));
+    cloud.is_followed = may_follow && is_wrong &&
+                        (was_followed || clock_system_us() / 1000 < EARLIEST_MS || store_clock_age_is_unknown(1));
     if (cloud.is_followed || was_followed)
         clock_follow_cluster(cloud.is_followed ? cloud.steady_offset_us : 0);
     if (!is_wrong && cloud.alarm_offset_s)

@@ -7,9 +7,11 @@
  *
  * Threads    the fleet thread.
  */
+#include <stdbool.h>
 #include <stdint.h>
 
 void fleet_cloud_time_received(uint64_t unix_ms);
-void fleet_cloud_time_tick(void);
+/* `may_follow` is false in a cluster, whose nodes agree on their time themselves. */
+void fleet_cloud_time_tick(bool may_follow);
 /* The system clock less the cloud's; 0 until that is known. */
 int64_t fleet_clock_offset_s(void);

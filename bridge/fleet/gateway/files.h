@@ -5,6 +5,7 @@
  *   identity.pem       { site, generation, proof } on one line, then the key and the certificate
  *   next.pem           the same, from a renewal, until it has connected
  *   join.key           the hash of a token, and the key that was made for it
+ *   joined             `join` has run on this node, and its cluster does not have the files yet (cluster_files.h)
  *   authorities        the hashes of the authorities whose servers are the cloud
  *   link.conf, bundle.conf, trial.conf      conf/settings/features/managed.h
  *   bundle.state, update.state              the latest attempt (attempt.h)
@@ -21,6 +22,7 @@
 #define FLEET_IDENTITY_FILE    "identity.pem"
 #define FLEET_NEXT_FILE        "next.pem"
 #define FLEET_JOIN_KEY_FILE    "join.key"
+#define FLEET_JOINED_FILE      "joined"
 #define FLEET_AUTHORITIES_FILE "authorities"
 #define FLEET_DOWNLOADS_FOLDER "files"
 

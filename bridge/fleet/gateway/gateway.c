@@ -69,6 +69,12 @@ static void replace_json(json_t **slot, json_t *value)
     *slot = value;
 }
 
+/* It has no single data folder or program that a bundle or an update could be for. */
+static bool is_cluster(void)
+{
+    return fed.broker->state->membership != NULL;
+}
+
 /* ---- reports ---- */
 
 /* It omits the outage of the link that carries it. That outage is over, although its alarm lasts up to a second longer. */
@@ -93,6 +99,35 @@ static void add_alarm(const struct alarm *a, void *context)
     (void)json_array_remove(alarms, FLEET_ALARMS_MAX);
 }
 
+/* An alarm that several nodes have is reported once. */
+static void add_alarms_of_all_nodes(struct alarm_report *report)
+{
+    json_t *page = is_cluster() ? fleet_host()->get("/alarms?limit=10000") : NULL, *seen = json_object(), *row;
+    size_t  i;
+
+    if (!page)
+        alarms_each(true, add_alarm, report);
+    json_array_foreach(json_object_get(page, "data"), i, row) {
+        const struct alarm a = { .name = json_text_at(row, "name"), .message = json_text_at(row, "message") };
+
+        if (!json_object_get(seen, a.name))
+            add_alarm(&a, report);
+        (void)json_object_set_new(seen, a.name, json_true());
+    }
+    json_decref(seen);
+    json_decref(page);
+}
+
+static json_int_t count_clients(void)
+{
+    json_t  *stats = is_cluster() ? fleet_host()->get("/stats?aggregate=true") : NULL;
+    uint64_t count =
+        stats ? fleet_number(stats, "live_connections.count") : (uint64_t)metric_get(METRIC_LIVE_CONNECTIONS_COUNT);
+
+    json_decref(stats);
+    return (json_int_t)count;
+}
+
 static json_t *describe_health(void)
 {
     struct alarm_report active = { .alarms = json_array() };
@@ -100,10 +135,10 @@ static json_t *describe_health(void)
     size_t              offline = 0;
 
     fed_outage_alarm_name(gateway.connection->peer, active.own_outage);
-    alarms_each(true, add_alarm, &active);
+    add_alarms_of_all_nodes(&active);
     for (size_t i = 0; i < json_array_size(devices); i++)
         offline += *json_text_at(json_array_get(devices, i), "reason") != '\0';
-    said = json_pack("{s:I, s:I, s:I, s:o, s:I, s:I, s:o*}", "clients", (json_int_t)metric_get(METRIC_LIVE_CONNECTIONS_COUNT),
+    said = json_pack("{s:I, s:I, s:I, s:o, s:I, s:I, s:o*}", "clients", count_clients(),
                      "clock_offset_s", (json_int_t)fleet_clock_offset_s(), "alarm_count", (json_int_t)active.count, "alarms", active.alarms,
                      "device_count", (json_int_t)json_array_size(devices), "devices_offline", (json_int_t)offline, "devices", devices);
     health = fleet_health_clean(said);
@@ -125,6 +160,16 @@ static json_t *describe_progress(const struct conf *conf)
     return progress;
 }
 
+static json_t *describe_progress_of_cluster(void)
+{
+    json_t *said = json_pack("{s:[s, s, s, s, s], s:O*}", "functions", "health", "log", "commands", "refusals", "cluster",
+                             "authorities", gateway.authorities);
+    json_t *progress = fleet_progress_clean(said);
+
+    json_decref(said);
+    return progress;
+}
+
 /* Takes over `report`. */
 static void send_if_changed(const char *type, json_t *report, json_t **sent)
 {
@@ -138,15 +183,16 @@ static void report(const struct conf *conf)
 {
     uint64_t age_ms = clock_monotonic_ms() - gateway.health_ms;
 
-    send_if_changed("progress", describe_progress(conf), &gateway.progress);
+    send_if_changed("progress", is_cluster() ? describe_progress_of_cluster() : describe_progress(conf),
+                    &gateway.progress);
     if (fleet_flag(gateway.desired, "takes_refusals"))
         fleet_refusals_tick(gateway.connection);
     if (gateway.health && (age_ms < HEALTH_MIN_MS ||
                            (age_ms < gateway.connection->heartbeat_ms && alarms_version() == gateway.alarms_version)))
         return;
-    gateway.health_ms = clock_monotonic_ms();
     gateway.alarms_version = alarms_version();
     send_if_changed("health", describe_health(), &gateway.health);
+    gateway.health_ms = clock_monotonic_ms(); /* a silent node may have delayed it */
 }
 
 /* ---- the cloud's wishes ---- */
@@ -199,6 +245,8 @@ static void run_installers(struct conf *conf)
 {
     char site[FED_NAME_MAX + 1] = "";
 
+    if (is_cluster())
+        return;
     fed_lock();
     if (gateway.connection)
         memcpy(site, gateway.connection->peer->site_name, sizeof(site));
@@ -212,11 +260,11 @@ static void on_tick(struct conf *conf)
 {
     const struct conf_federation_link *link = fleet_managed_link(conf);
 
-    if (!link || fed.broker->state->membership)
+    if (!link)
         return;
-    if (atomic_exchange(&gateway.is_reloaded, false))
+    if (!is_cluster() && atomic_exchange(&gateway.is_reloaded, false))
         follow_reload();
-    fleet_cloud_time_tick();
+    fleet_cloud_time_tick(!is_cluster());
     follow_authorities(link);
     fleet_renewal_tick(conf, gateway.desired);
     run_installers(conf);

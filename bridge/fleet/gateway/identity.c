@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "bridge/federation/peer.h"
+#include "bridge/fleet/gateway/cluster_files.h"
 #include "bridge/fleet/gateway/renewal.h"
 #include "broker/core/broker.h"
 #include "broker/core/transport/tls_sites.h"
@@ -131,9 +132,9 @@ static bool is_recognised(const struct fed_uplink *u, bool is_open)
 /* The cloud gives up the old key only when the new one has a running link, so the file must be safe before. */
 static bool adopt(struct view next)
 {
-    if (!fleet_write_file(fed.broker->data_dir, FLEET_IDENTITY_FILE, next))
+    if (!fleet_store_on_all_nodes(fed.broker->data_dir, FLEET_IDENTITY_FILE, next))
         return false;
-    fleet_remove_file(fed.broker->data_dir, FLEET_NEXT_FILE);
+    (void)!fleet_store_on_all_nodes(fed.broker->data_dir, FLEET_NEXT_FILE, VIEW_NONE);
     fleet_remove_file(fed.broker->data_dir, FLEET_JOIN_KEY_FILE);
     log_info(NULL, "federation_certificate_renewed");
     return true;
@@ -155,7 +156,7 @@ static bool connect_with_files(struct fed_uplink *u, struct fed_dial dial, const
     is_open = open_with_key(u, dial, "link", authorities, identity);
     if (next.len > 0 && is_recognised(u, is_open)) {
         fleet_renewal_failed(problem);
-        fleet_remove_file(fed.broker->data_dir, FLEET_NEXT_FILE);
+        (void)!fleet_store_on_all_nodes(fed.broker->data_dir, FLEET_NEXT_FILE, VIEW_NONE);
     }
     return is_open;
 }
@@ -299,7 +300,7 @@ bool fleet_store_authorities(const char *data_dir, const json_t *hashes)
             buffer_printf(&text, "%s\n", hash);
     }
     is_stored = buffer_len(&text) == 0 || fleet_file_equals(data_dir, FLEET_AUTHORITIES_FILE, buffer_view(&text)) ||
-                fleet_write_file(data_dir, FLEET_AUTHORITIES_FILE, buffer_view(&text));
+                fleet_store_on_all_nodes(data_dir, FLEET_AUTHORITIES_FILE, buffer_view(&text));
     buffer_fini(&text);
     return is_stored;
 }

@@ -16,6 +16,7 @@
 #include "bridge/fleet/token.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
+#include "broker/store/node_state.h"
 #include "conf/settings/features/fleet_settings.h"
 #include "conf/settings/features/managed.h"
 
@@ -25,7 +26,7 @@ struct joining {
     char              *data_dir;
     struct fleet_token token;
     const char        *proxy, *signing_key;
-    bool               replaces, lacks_bundles, awaits_guards;
+    bool               replaces, is_cluster, lacks_bundles, awaits_guards;
     char               reason[FLEET_REASON_SIZE];
 };
 
@@ -193,17 +194,17 @@ static bool store(struct joining *j, const json_t *issued, struct view identity)
 {
     fleet_remove_file(j->data_dir, FLEET_NEXT_FILE);
     drop_foreign_bundle(j);
-    return (close_if_unequipped(j, issued) &&
+    return ((j->is_cluster || close_if_unequipped(j, issued)) &&
             fleet_store_authorities(j->data_dir, json_object_get(issued, "authorities")) &&
-            fleet_write_file(j->data_dir, FLEET_IDENTITY_FILE, identity) && write_link_settings(j, issued)) ||
+            fleet_write_file(j->data_dir, FLEET_IDENTITY_FILE, identity) && write_link_settings(j, issued) &&
+            (!j->is_cluster || fleet_write_file(j->data_dir, FLEET_JOINED_FILE, VIEW("\n")))) ||
            fail_to_write(j);
 }
 
-static void print_result(const struct joining *j, const json_t *issued)
+static void print_state_of_bundles(const struct joining *j, const json_t *issued)
 {
     json_t *keys = signing_keys_of(j, issued);
 
-    (void)printf("Joined %s as site %s. The data folder is %s.\n", j->token.server, j->token.site, j->data_dir);
     if (j->lacks_bundles)
         (void)printf("This gateway admits no MQTT client until it has the site's bundles.\n");
     else if (j->awaits_guards)
@@ -225,6 +226,16 @@ static void print_result(const struct joining *j, const json_t *issued)
         (void)printf("No signing key is pinned, so this gateway takes no bundle or update until "
                      "federation.gateway.signing_keys has one.\n");
     json_decref(keys);
+}
+
+static void print_result(const struct joining *j, const json_t *issued)
+{
+    (void)printf("Joined %s as site %s. The data folder is %s.\n", j->token.server, j->token.site, j->data_dir);
+    if (j->is_cluster)
+        (void)puts("All nodes of this cluster share the link. It takes no bundle or update, so only its own settings "
+                   "control access.");
+    else
+        print_state_of_bundles(j, issued);
 }
 
 static bool join(struct joining *j)
@@ -251,13 +262,14 @@ static bool join(struct joining *j)
     return has_joined;
 }
 
-int fleet_join(const struct conf_source *source, const char *token, const char *proxy, const char *signing_key,
-               bool replaces, bool *is_closed)
+int fleet_join(const struct conf_source *source, const struct conf *conf, const char *token, const char *proxy,
+               const char *signing_key, bool replaces, bool *is_closed)
 {
     struct joining j = { .data_dir = conf_find_data_dir(source), .proxy = proxy, .signing_key = signing_key, .replaces = replaces };
     uint8_t        key[CONF_SIGNING_KEY_BYTES];
     bool           has_joined;
 
+    j.is_cluster = conf && node_state_expects_peers(j.data_dir, conf);
     (void)signal(SIGPIPE, SIG_IGN);
     if (signing_key && !conf_signing_key_parse(signing_key, key))
         has_joined = fleet_fail(j.reason, "--signing-key is not a public key as `mainspring sign key` prints it");

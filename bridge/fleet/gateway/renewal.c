@@ -1,6 +1,7 @@
 /* renewal.c - see renewal.h. */
 #include "bridge/fleet/gateway/renewal.h"
 
+#include "bridge/fleet/gateway/cluster_files.h"
 #include "bridge/fleet/gateway/gateway.h"
 #include "bridge/fleet/gateway/identity.h"
 #include "bridge/fleet/service.h"
@@ -11,6 +12,8 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
+#include "broker/store/node_state.h"
+#include "cluster/tables/tables.h"
 
 #define ALARM "federation_renewal_failed"
 
@@ -56,7 +59,7 @@ static bool renew(const struct conf_federation_link *link, char reason[static FL
                                                           .identity = buffer_view(&identity),
                                                           .key = key },
                              &next, reason);
-    is_renewed = issued && fleet_write_file(dir, FLEET_NEXT_FILE, buffer_view(&next));
+    is_renewed = issued && fleet_store_on_all_nodes(dir, FLEET_NEXT_FILE, buffer_view(&next));
     json_decref(issued);
     json_decref(head);
     EVP_PKEY_free(key);
@@ -84,8 +87,9 @@ void fleet_renewal_tick(const struct conf *conf, const json_t *desired)
 {
     const struct conf_federation_link *link = fleet_managed_link(conf);
     struct fleet_task                 *task;
+    bool has_link_elsewhere = fed.broker->state->membership && !tables_are_led_here(fed.broker->state->tables);
 
-    if (desired && !json_is_true(json_object_get(desired, "renew"))) {
+    if (has_link_elsewhere || (desired && !json_is_true(json_object_get(desired, "renew")))) {
         if (atomic_exchange(&renewal.has_alarm, false))
             (void)alarm_deactivate(ALARM);
         renewal.pause_ms = 0;

@@ -69,7 +69,7 @@ static inline bool archive_has_row(enum tables_id table, struct view key)
 {
     return table != TABLES_FEATURES ||
            !(view_starts_with(key, VIEW("import\0")) || view_starts_with(key, VIEW("api_key_file\0")) ||
-             view_starts_with(key, VIEW("removed_auth\0")));
+             view_starts_with(key, VIEW("removed_auth\0")) || view_starts_with(key, VIEW("enrolment\0")));
 }
 
 /* The numbers are in archives. */

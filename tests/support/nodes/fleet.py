@@ -75,6 +75,11 @@ class Fleet(ExitStack):
         self.await_connected(name)
         return edge
 
+    def own_link(self, name, heartbeat):
+        """The site's link for its own file, where it may stand before `join`."""
+        return f"""federation.links.cloud {{ server = "127.0.0.1:{self.line.port}", enrolled = true, heartbeat = {heartbeat}, reconnect_max = 1s
+            up = [{{ topic = "plant/{name}/#" }}] }}, federation.gateway.link = cloud\n"""
+
     def running_plant(self, name):
         """Like gateway(), but it has started before it joins."""
         edge = self.enter_context(Edge(GATEWAY))
