@@ -4,10 +4,7 @@
 
 #include "broker/ctl/command.h"
 
-static long long integer_at(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
+#include "broker/lib/expr/json_text.h"
 
 static void print_text_field(struct buffer *out, const json_t *peer, const char *key)
 {
@@ -25,29 +22,29 @@ static void print_direction(struct buffer *out, const json_t *peer, const char *
         buffer_printf(out, ", %s_backlog=unknown, %s_backlog_bytes=unknown, %s_oldest=unknown", name, name, name);
     else
         buffer_printf(out, ", %s_backlog=%lld, %s_backlog_bytes=%lld, %s_oldest=%llds", name,
-                      integer_at(d, "backlog_messages"), name, integer_at(d, "backlog_bytes"), name,
-                      integer_at(d, "oldest_age_ms") / 1000);
+                      json_integer_at(d, "backlog_messages"), name, json_integer_at(d, "backlog_bytes"), name,
+                      json_integer_at(d, "oldest_age_ms") / 1000);
     buffer_printf(out, ", %s_rate=%.0f/s, %s_gaps=%lld", name, json_number_value(json_object_get(d, "rate")), name,
-                  integer_at(d, "gaps"));
+                  json_integer_at(d, "gaps"));
 }
 
 static void print_peer(struct buffer *out, const char *word, const json_t *peer)
 {
-    time_t    expiry = (time_t)(integer_at(peer, "cert_expires_ms") / 1000);
+    time_t    expiry = (time_t)(json_integer_at(peer, "cert_expires_ms") / 1000);
     struct tm utc;
     char      date[32];
 
     buffer_printf(out, "%s(", word);
     ctl_print_value(out, json_object_get(peer, "name"));
     print_text_field(out, peer, "state");
-    if (integer_at(peer, "last_seen_ms"))
-        buffer_printf(out, ", last_seen=%llds ago", integer_at(peer, "last_seen_age_ms") / 1000);
+    if (json_integer_at(peer, "last_seen_ms"))
+        buffer_printf(out, ", last_seen=%llds ago", json_integer_at(peer, "last_seen_age_ms") / 1000);
     else
         buffer_printf(out, ", last_seen=never");
     print_direction(out, peer, "up");
     print_direction(out, peer, "down");
-    if (integer_at(peer, "disk_total_bytes"))
-        buffer_printf(out, ", disk_free=%lldMB", integer_at(peer, "disk_free_bytes") / MIB);
+    if (json_integer_at(peer, "disk_total_bytes"))
+        buffer_printf(out, ", disk_free=%lldMB", json_integer_at(peer, "disk_free_bytes") / MIB);
     if (expiry > 0 && gmtime_r(&expiry, &utc) && strftime(date, sizeof(date), "%Y-%m-%d", &utc))
         buffer_printf(out, ", cert_expires=%s", date);
     print_text_field(out, peer, "version");

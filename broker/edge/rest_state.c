@@ -78,11 +78,6 @@ static unsigned long long highest(atomic_ullong *mark, unsigned long long now)
     return atomic_load(mark);
 }
 
-static json_int_t number_in(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
-
 static void put_number(json_t *object, const char *key, json_int_t n)
 {
     (void)json_object_set_new(object, key, json_integer(n));
@@ -100,15 +95,15 @@ static json_t *bridge_row(const json_t *state, const json_t *rules)
     (void)snprintf(id, sizeof(id), "mqtt:%s", name);
     action = bridge_action_metrics(view_of(id));
     (void)snprintf(id, sizeof(id), "%s_receive", name);
-    put_number(row, "sent messages", number_in(action, "success"));
-    put_number(row, "received messages", number_in(json_object_get(rules, id), "matched"));
+    put_number(row, "sent messages", json_integer_at(action, "success"));
+    put_number(row, "received messages", json_integer_at(json_object_get(rules, id), "matched"));
     put_number(row, "sent bytes", atomic_load(&traffic->sent_bytes));
     put_number(row, "received bytes", atomic_load(&traffic->received_bytes));
     put_number(row, "MQTT reconnect times", atomic_load(&traffic->connections));    /* with the first, as in NanoMQ */
-    put_number(row, "uplink msg dropped", number_in(action, "dropped") + number_in(action, "failed"));
-    put_number(row, "downlink msg dropped", number_in(json_object_get(rules, id), "actions.failed"));
-    put_number(row, "queued_msgs", number_in(action, "queuing"));
-    put_number(row, "queued_bytes", number_in(action, "queuing_bytes"));
+    put_number(row, "uplink msg dropped", json_integer_at(action, "dropped") + json_integer_at(action, "failed"));
+    put_number(row, "downlink msg dropped", json_integer_at(json_object_get(rules, id), "actions.failed"));
+    put_number(row, "queued_msgs", json_integer_at(action, "queuing"));
+    put_number(row, "queued_bytes", json_integer_at(action, "queuing_bytes"));
     json_decref(action);
     return row;
 }
@@ -153,7 +148,7 @@ static void put_bridge_series(struct rest_call *c, struct buffer *out)
 
             if (!strpbrk(name, "\"\\\n"))
                 buffer_printf(out, "mainspring_bridge_%s{bridge=\"%s\"} %lld\n", series[k][0], name,
-                              number_in(row, series[k][1]) + json_is_true(json_object_get(row, series[k][1])));
+                              json_integer_at(row, series[k][1]) + json_is_true(json_object_get(row, series[k][1])));
         }
     }
     json_decref(bridges);
@@ -259,10 +254,10 @@ static json_t *client_row(const json_t *client)
     const char *username = json_string_value(json_object_get(client, "username"));
 
     return json_pack("{s:O, s:s, s:I, s:s, s:b, s:O?, s:I, s:O*, s:O*}", "client_id", json_object_get(client, "clientid"), "username",
-                     username ? username : "", "keepalive", number_in(client, "keepalive"), "conn_state",
+                     username ? username : "", "keepalive", json_integer_at(client, "keepalive"), "conn_state",
                      json_is_true(json_object_get(client, "connected")) ? "connected" : "disconnected", "clean_start",
                      json_is_true(json_object_get(client, "clean_start")), "proto_name",
-                     json_object_get(client, "proto_name"), "proto_ver", number_in(client, "proto_ver"), "will_topic",
+                     json_object_get(client, "proto_name"), "proto_ver", json_integer_at(client, "proto_ver"), "will_topic",
                      json_object_get(client, "will_topic"), "will_msg", json_object_get(client, "will_msg"));
 }
 
@@ -309,7 +304,7 @@ void rest_subscriptions(struct rest_call *c)
     json_array_foreach(all, i, row) {
         if (!*c->name || field_is(row, "clientid", c->name))
             (void)json_array_append_new(list, json_pack("{s:O, s:O, s:I}", "clientid", json_object_get(row, "clientid"), "topic",
-                                                        json_object_get(row, "topic"), "qos", number_in(row, "qos")));
+                                                        json_object_get(row, "topic"), "qos", json_integer_at(row, "qos")));
     }
     if (all)
         rest_reply(c, list);
@@ -344,7 +339,7 @@ void rest_topic_tree(struct rest_call *c)
             if (!child) {
                 child = add_tree_node(levels, depth, level);
                 (void)json_object_setn(by_path, filter.p, path_len, child);
-                (void)json_integer_set(json_object_get(node, "cld_cnt"), number_in(node, "cld_cnt") + 1);
+                (void)json_integer_set(json_object_get(node, "cld_cnt"), json_integer_at(node, "cld_cnt") + 1);
             }
             node = child;
         }

@@ -615,17 +615,10 @@ static json_t *time_text(uint64_t s)
     return json_string(s == BAN_FOR_EVER ? "infinity" : rfc3339_format(s * 1000000, 0, "+00:00").text);
 }
 
-static json_t *text(struct view v)
-{
-    json_t *j = json_stringn(v.len ? v.p : "", v.len);
-
-    return j ? j : json_string("");
-}
-
 json_t *banned_json(const struct ban *ban)
 {
-    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "as", as_names[ban->as], "who", text(ban->who), "by",
-                     text(ban->by), "reason", text(ban->reason), "at", time_text(ban->at_s), "until",
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "as", as_names[ban->as], "who", json_text(ban->who), "by",
+                     json_text(ban->by), "reason", json_text(ban->reason), "at", time_text(ban->at_s), "until",
                      time_text(ban->until_s));
 }
 

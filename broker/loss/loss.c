@@ -51,11 +51,6 @@ void loss_list_merge(struct loss_list *list, const struct loss_list *from)
 
 /* ---- JSON ---- */
 
-static uint64_t number_at(const json_t *object, const char *key)
-{
-    return (uint64_t)json_integer_value(json_object_get(object, key));
-}
-
 json_t *loss_to_json(const struct loss *loss)
 {
     return json_pack("{s:s, s:s, s:o*}", "receiver", loss->receiver, "reason", loss->reason, "messages",
@@ -65,7 +60,7 @@ json_t *loss_to_json(const struct loss *loss)
 struct loss loss_from_json(const json_t *row)
 {
     return loss_of(json_view_at(row, "receiver"), json_string_value(json_object_get(row, "reason")),
-                   number_at(row, "messages"));
+                   json_unsigned_at(row, "messages"));
 }
 
 /* "clientid" is the listed client whose session has expired with the most messages. */
@@ -105,9 +100,9 @@ json_t *loss_list_to_json(const struct loss_list *list, enum loss_kind kind)
 struct loss_list loss_list_from_json(const json_t *details)
 {
     const json_t    *rows = json_object_get(details, "losses");
-    struct loss_list list = { .unlisted_messages = number_at(details, "unlisted_messages"),
-                              .expired_sessions = number_at(details, "sessions"),
-                              .version_ms = number_at(details, "last_loss_at"),
+    struct loss_list list = { .unlisted_messages = json_unsigned_at(details, "unlisted_messages"),
+                              .expired_sessions = json_unsigned_at(details, "sessions"),
+                              .version_ms = json_unsigned_at(details, "last_loss_at"),
                               .is_taken_over = json_is_true(json_object_get(details, "taken_over")) };
 
     (void)snprintf(list.raised_for, sizeof(list.raised_for), "%s", json_text_at(details, "raised_for"));

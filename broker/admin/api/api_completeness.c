@@ -19,11 +19,6 @@ enum { NOTE_MAX = 200 };
 
 static const char *const counters[] = { "dropped", "dead_letters", "rule_failures" };
 
-static json_int_t number_at(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
-
 /* ---- actions ---- */
 
 /* bridge_action_progress() with this node's counters. */
@@ -38,9 +33,9 @@ static json_t *actions_of_node(void)
         json_int_t failures = 0;
 
         json_array_foreach(json_object_get(action, "rules"), i, rule)
-            failures += number_at(json_object_get(rules, json_string_value(rule)), "failed.exception");
-        (void)json_object_update_new(action, json_pack("{s:I, s:I, s:I}", "dropped", number_at(queue, "dropped"), "dead_letters",
-                                                       number_at(queue, "failed_records"), "rule_failures", failures));
+            failures += json_integer_at(json_object_get(rules, json_string_value(rule)), "failed.exception");
+        (void)json_object_update_new(action, json_pack("{s:I, s:I, s:I}", "dropped", json_integer_at(queue, "dropped"), "dead_letters",
+                                                       json_integer_at(queue, "failed_records"), "rule_failures", failures));
         json_decref(queue);
     }
     json_decref(rules);
@@ -51,8 +46,9 @@ static json_t *actions_of_node(void)
 static void merge_action(json_t *action, json_t *theirs)
 {
     for (size_t i = 0; i < ARRAY_LEN(counters); i++)
-        (void)json_object_set_new(action, counters[i],
-                                  json_integer(number_at(action, counters[i]) + number_at(theirs, counters[i])));
+        (void)json_object_set_new(
+            action, counters[i],
+            json_integer(json_integer_at(action, counters[i]) + json_integer_at(theirs, counters[i])));
     (void)json_object_update_missing(action, theirs);
 }
 
@@ -88,8 +84,8 @@ static json_t *with_times(json_t *gaps)
     size_t  i;
 
     json_array_foreach(gaps, i, gap) {
-        (void)json_object_set_new(gap, "from", json_time((uint64_t)number_at(gap, "from_ms")));
-        (void)json_object_set_new(gap, "to", json_time((uint64_t)number_at(gap, "to_ms")));
+        (void)json_object_set_new(gap, "from", json_time((uint64_t)json_integer_at(gap, "from_ms")));
+        (void)json_object_set_new(gap, "to", json_time((uint64_t)json_integer_at(gap, "to_ms")));
     }
     return gaps;
 }
@@ -97,9 +93,9 @@ static json_t *with_times(json_t *gaps)
 /* The site's gaps are known only up to the site's time, so the action's time does not pass that. */
 static void put_period(json_t *entry, const json_t *row, const json_t *progress)
 {
-    uint64_t    from_ms = (uint64_t)number_at(progress, "from_ms");
+    uint64_t    from_ms = (uint64_t)json_integer_at(progress, "from_ms");
     uint64_t until_ms =
-        min_u64((uint64_t)number_at(progress, "until_ms"), (uint64_t)number_at(row, "complete_until_ms"));
+        min_u64((uint64_t)json_integer_at(progress, "until_ms"), (uint64_t)json_integer_at(row, "complete_until_ms"));
     const char *reason =
         progress ? json_text_at(progress, "reason") : "no node with a replica of its queue has answered";
 
@@ -129,7 +125,7 @@ static void add_action(const struct call *c, json_t *row, const char *id, const 
 
     (void)json_object_set(entry, "recorded", json_object_get(action, "recorded"));
     put_period(entry, row, progress);
-    put_recorded_from(entry, number_at(progress, "recorded_from_ms"));
+    put_recorded_from(entry, json_integer_at(progress, "recorded_from_ms"));
     (void)json_array_extend(gaps, with_times(json_object_get(progress, "gaps")));
     (void)json_object_set_new(entry, "known_gaps", gaps);
     accepted_gaps_mark(c->broker->state->tables, json_text_at(row, "site"), entry);
@@ -141,11 +137,11 @@ static void add_action(const struct call *c, json_t *row, const char *id, const 
 static json_t *row_of(const json_t *site)
 {
     const json_t *up = json_object_get(site, "up");
-    json_t       *row = json_pack("{s:s, s:I, s:o, s:O, s:[]}", "site", json_text_at(site, "name"), "gaps", number_at(up, "gaps"),
+    json_t       *row = json_pack("{s:s, s:I, s:o, s:O, s:[]}", "site", json_text_at(site, "name"), "gaps", json_integer_at(up, "gaps"),
                                   "known_gaps", with_times(federation_site_gaps(json_text_at(site, "name"))), "dropped",
                                   json_object_get(up, "dropped"), "actions");
 
-    put_complete_until(row, (uint64_t)number_at(site, "complete_until_ms"));
+    put_complete_until(row, (uint64_t)json_integer_at(site, "complete_until_ms"));
     if (!json_object_get(row, "complete_until"))
         (void)json_object_set_new(row, "reason",
                                   json_string("no heartbeat of the site has confirmed its progress yet"));

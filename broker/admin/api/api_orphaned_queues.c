@@ -3,15 +3,11 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/core/broker.h"
-
-static json_int_t number_in(const json_t *object, const char *field)
-{
-    return json_integer_value(json_object_get(object, field));
-}
+#include "broker/lib/expr/json_text.h"
 
 static void add_number(json_t *sum, const json_t *part, const char *field)
 {
-    (void)json_object_set_new(sum, field, json_integer(number_in(sum, field) + number_in(part, field)));
+    (void)json_object_set_new(sum, field, json_integer(json_integer_at(sum, field) + json_integer_at(part, field)));
 }
 
 static json_t *row_with_id(const json_t *rows, const json_t *id)
@@ -34,7 +30,7 @@ static void merge_row(json_t *rows, json_t *other)
     add_number(row, other, "queuing");
     add_number(row, other, "queuing_bytes");
     add_number(row, other, "failed_records");
-    if (number_in(other, "backlog_age_ms") > number_in(row, "backlog_age_ms"))
+    if (json_integer_at(other, "backlog_age_ms") > json_integer_at(row, "backlog_age_ms"))
         (void)json_object_set(row, "backlog_age_ms", json_object_get(other, "backlog_age_ms"));
     (void)json_array_extend(json_object_get(row, "nodes"), json_object_get(other, "nodes"));
 }
@@ -94,8 +90,8 @@ static void reply_for_all_nodes(struct call *c, json_t *outcome)
     error = json_string_value(json_object_get(outcome, "error"));
     if (*error)
         reply_error(c, 503, "SERVICE_UNAVAILABLE", "Stopped after %lld records: %s",
-                    (long long)number_in(outcome, "count"), error);
-    else if (number_in(outcome, "count") + number_in(outcome, "remaining") == 0 && !c->missing_nodes)
+                    (long long)json_integer_at(outcome, "count"), error);
+    else if (json_integer_at(outcome, "count") + json_integer_at(outcome, "remaining") == 0 && !c->missing_nodes)
         reply_error(c, 404, "NOT_FOUND", "Orphaned queue not found: %s", c->path[0].p);
     else
         reply_json(c, 200, json_pack("{s:O, s:O, s:o}", "count", json_object_get(outcome, "count"), "remaining",

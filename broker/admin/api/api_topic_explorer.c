@@ -10,6 +10,7 @@
 #include "broker/feature/monitoring/topic_explorer.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
 
 enum { PREVIEW_BYTES = 120 };
@@ -66,18 +67,13 @@ static json_t *topic_row(const struct explored_topic *topic, struct view detail)
                      json_text(view_of(topic->client_id)), "age_ms", age_ms_of(m));
 }
 
-static json_int_t integer_at(const json_t *row, const char *key)
-{
-    return json_integer_value(json_object_get(row, key));
-}
-
 /* Counts add up, and the newest message stays. */
 static void merge_row(struct merged_topics *merged, json_t *row)
 {
     const char *topic = json_string_value(json_object_get(row, "topic"));
     json_t     *known = topic ? json_object_get(merged->by_topic, topic) : NULL;
-    json_int_t  count = integer_at(row, "count") + integer_at(known, "count");
-    json_t     *newest = known && integer_at(known, "age_ms") <= integer_at(row, "age_ms") ? known : row;
+    json_int_t  count = json_integer_at(row, "count") + json_integer_at(known, "count");
+    json_t     *newest = known && json_integer_at(known, "age_ms") <= json_integer_at(row, "age_ms") ? known : row;
 
     if (!topic || (!known && json_object_size(merged->by_topic) >= TOPIC_EXPLORER_TOPICS)) {
         merged->is_partial = true;

@@ -47,11 +47,6 @@ static void say(struct preview *p, json_t *sentence)
     (void)json_array_append_new(p->sentences, sentence);
 }
 
-static long long number_at(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
-
 struct amount {
     char text[80];
 };
@@ -87,7 +82,7 @@ static void say_session_loss(struct preview *p, const json_t *client)
 {
     struct amount in_flight = amount_of(json_object_get(client, "inflight_cnt"), "unacknowledged message");
 
-    if (number_at(client, "inflight_cnt") > 0)
+    if (json_integer_at(client, "inflight_cnt") > 0)
         say(p, json_sprintf("Its session is deleted, with %s and %s.", waiting_messages(client).text, in_flight.text));
     else if (client)
         say(p, json_sprintf("Its session is deleted, with %s.", waiting_messages(client).text));
@@ -108,7 +103,7 @@ static void preview_disconnect(struct preview *p)
 {
     const json_t *client = read_resource(p, "/clients/", p->call->path[0], "");
 
-    if (number_at(client, "expiry_interval") > 0)
+    if (json_integer_at(client, "expiry_interval") > 0)
         say(p, json_string("Its session and its waiting messages stay."));
     else
         say_session_loss(p, client);
@@ -262,8 +257,8 @@ static void preview_bundle_upload(struct preview *p)
 
 static void preview_rule_deletion(struct preview *p)
 {
-    if (number_at(json_object_get(read_resource(p, "/rules/", p->call->path[0], "/metrics"), "metrics"),
-                  "state.max_bytes") > 0)
+    if (json_integer_at(json_object_get(read_resource(p, "/rules/", p->call->path[0], "/metrics"), "metrics"),
+                        "state.max_bytes") > 0)
         say(p, json_string("Its open windows and its history are discarded, without a result."));
 }
 

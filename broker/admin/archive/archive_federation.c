@@ -46,23 +46,18 @@ bool archive_federation_export(struct broker *b, archive_line_fn *put, void *arg
     return fed_backlog_export(b, put_piece, &(struct line_writer){ put, arg, messages });
 }
 
-static uint64_t number_field(const json_t *o, const char *name)
-{
-    return (uint64_t)json_integer_value(json_object_get(o, name));
-}
-
 /* Call decoded_fini() whatever it returns. */
 static bool decode_piece(const json_t *o, struct decoded_piece *d)
 {
-    *d = (struct decoded_piece){ .piece.first = number_field(o, "first") };
-    if (json_view_at(o, "peer").len == 0 || number_field(o, "lane") >= LANES ||
+    *d = (struct decoded_piece){ .piece.first = json_unsigned_at(o, "first") };
+    if (json_view_at(o, "peer").len == 0 || json_unsigned_at(o, "lane") >= LANES ||
         !base64_read(json_view_at(o, "state"), &d->state) || !base64_read(json_view_at(o, "records"), &d->records) ||
         !base64_read(json_view_at(o, "payload"), &d->payload))
         return false;
     d->piece.target = (struct lane_target){ .peer = strtoull(json_text_at(o, "peer"), NULL, 16),
-                                            .lane = (enum lane)number_field(o, "lane"),
+                                            .lane = (enum lane)json_unsigned_at(o, "lane"),
                                             .tracks_topics = json_is_true(json_object_get(o, "latest_per_topic")),
-                                            .timeline = number_field(o, "timeline") & LANE_TIMELINE_MASK };
+                                            .timeline = json_unsigned_at(o, "timeline") & LANE_TIMELINE_MASK };
     d->piece.state = buffer_view(&d->state);
     d->piece.records = buffer_view(&d->records);
     d->piece.payload = buffer_view(&d->payload);

@@ -22,14 +22,9 @@ json_t *archive_record_line(const struct queue_item *item)
     return json_pack("{s:o}", "action_record", fields);
 }
 
-static json_int_t number_field(const json_t *o, const char *name)
-{
-    return json_integer_value(json_object_get(o, name));
-}
-
 static bool is_in_range(const json_t *o, const char *name, json_int_t max)
 {
-    return number_field(o, name) >= 0 && number_field(o, name) <= max;
+    return json_integer_at(o, name) >= 0 && json_integer_at(o, name) <= max;
 }
 
 bool archive_record_is_valid(const json_t *fields)
@@ -47,9 +42,9 @@ enum status archive_record_import(struct queue_import *import, uint64_t line_num
     const json_t     *failed = json_object_get(fields, "failed");
     struct queue_item item = { .action = json_view_at(fields, "action"),
                                .is_dead_letter = failed != NULL,
-                               .failure = { .attempts = (uint32_t)number_field(failed, "attempts"),
-                                            .first_ms = (uint64_t)number_field(failed, "first_at"),
-                                            .last_ms = (uint64_t)number_field(failed, "last_at") } };
+                               .failure = { .attempts = (uint32_t)json_integer_at(failed, "attempts"),
+                                            .first_ms = (uint64_t)json_integer_at(failed, "first_at"),
+                                            .last_ms = (uint64_t)json_integer_at(failed, "last_at") } };
     struct buffer     record, reason;
     enum status       st = ST_CORRUPT;
 

@@ -82,11 +82,6 @@ static enum status next_line(struct reader *r, json_t **out)
     return *out ? ST_OK : damaged(r, "not a JSON object");
 }
 
-static json_int_t number_of(const json_t *o, const char *field)
-{
-    return json_integer_value(json_object_get(o, field));
-}
-
 /* ---- planning: the whole file is checked ---- */
 
 static bool has_text(const json_t *o, const char *field) { return json_is_string(json_object_get(o, field)); }
@@ -94,12 +89,13 @@ static bool has_text(const json_t *o, const char *field) { return json_is_string
 static bool is_message(const json_t *o)
 {
     return has_text(o, "topic") && has_text(o, "payload") && has_text(o, "props") &&
-           topic_name_valid(json_view_at(o, "topic")) && number_of(o, "qos") >= 0 && number_of(o, "qos") <= 2;
+           topic_name_valid(json_view_at(o, "topic")) && json_integer_at(o, "qos") >= 0 &&
+           json_integer_at(o, "qos") <= 2;
 }
 
 static bool is_in_range(const json_t *o, const char *field, json_int_t max)
 {
-    return number_of(o, field) >= 0 && number_of(o, field) <= max;
+    return json_integer_at(o, field) >= 0 && json_integer_at(o, field) <= max;
 }
 
 static bool is_shared(struct view filter)
@@ -139,7 +135,8 @@ static bool count_line(const json_t *line, struct archive_counts *n)
 
     if ((o = json_object_get(line, "row")) != NULL) {
         n->rows++;
-        return number_of(o, "table") > 0 && number_of(o, "table") < 256 && has_text(o, "key") && has_text(o, "value");
+        return json_integer_at(o, "table") > 0 && json_integer_at(o, "table") < 256 && has_text(o, "key") &&
+               has_text(o, "value");
     }
     if (json_object_get(line, "settings"))
         return has_text(line, "settings");
@@ -152,7 +149,7 @@ static bool count_line(const json_t *line, struct archive_counts *n)
     if ((o = json_object_get(line, "collection")) != NULL)
         return collection_line_is_valid(o);
     if ((o = json_object_get(line, "collection_message")) != NULL)
-        return is_message(o) && number_of(o, "ts") > 0;
+        return is_message(o) && json_integer_at(o, "ts") > 0;
     if ((o = json_object_get(line, "retained")) != NULL) {
         n->retained++;
         return is_message(o);
@@ -171,7 +168,7 @@ static bool count_line(const json_t *line, struct archive_counts *n)
     }
     if ((o = json_object_get(line, "delayed")) != NULL) {
         n->delayed++;
-        return is_message(o) && number_of(o, "due_at") > 0 && is_in_range(o, "due_at", (json_int_t)1 << 47);
+        return is_message(o) && json_integer_at(o, "due_at") > 0 && is_in_range(o, "due_at", (json_int_t)1 << 47);
     }
     if ((o = json_object_get(line, "will")) != NULL) {
         n->wills++;
@@ -183,13 +180,15 @@ static bool count_line(const json_t *line, struct archive_counts *n)
 
 static bool same_counts(const json_t *end, const struct archive_counts *n)
 {
-    return number_of(end, "rows") == (json_int_t)n->rows && number_of(end, "retained") == (json_int_t)n->retained &&
-           number_of(end, "sessions") == (json_int_t)n->sessions &&
-           number_of(end, "messages") == (json_int_t)n->messages &&
-           number_of(end, "group_messages") == (json_int_t)n->group_messages &&
-           number_of(end, "delayed") == (json_int_t)n->delayed && number_of(end, "wills") == (json_int_t)n->wills &&
-           number_of(end, "action_records") == (json_int_t)n->action_records &&
-           number_of(end, "federation_messages") == (json_int_t)n->federation_messages;
+    return json_integer_at(end, "rows") == (json_int_t)n->rows &&
+           json_integer_at(end, "retained") == (json_int_t)n->retained &&
+           json_integer_at(end, "sessions") == (json_int_t)n->sessions &&
+           json_integer_at(end, "messages") == (json_int_t)n->messages &&
+           json_integer_at(end, "group_messages") == (json_int_t)n->group_messages &&
+           json_integer_at(end, "delayed") == (json_int_t)n->delayed &&
+           json_integer_at(end, "wills") == (json_int_t)n->wills &&
+           json_integer_at(end, "action_records") == (json_int_t)n->action_records &&
+           json_integer_at(end, "federation_messages") == (json_int_t)n->federation_messages;
 }
 
 static enum status plan_settings(struct reader *r, struct view text)
@@ -202,7 +201,7 @@ static enum status plan_settings(struct reader *r, struct view text)
 
 static enum status plan_row(struct reader *r, const json_t *o)
 {
-    enum tables_id table = (enum tables_id)number_of(o, "table");
+    enum tables_id table = (enum tables_id)json_integer_at(o, "table");
     struct buffer  key = { 0 }, value = { 0 }, ban = { 0 };
     enum status    st = ST_OK;
 
@@ -237,7 +236,7 @@ static void find_out_if_own(struct reader *r, const json_t *head)
     int64_t                  restored_ms = cluster_restored_ms ? (int64_t)store_clock_to_unix_ms(cluster_restored_ms)
                                                                : restored_commands_started_unix_ms();
 
-    if (!r->broker->durable || restored_ms >= number_of(head, "created_at"))
+    if (!r->broker->durable || restored_ms >= json_integer_at(head, "created_at"))
         return;
     r->exporter = strtoull(json_text_at(head, "site"), NULL, 16);
     r->is_own = r->exporter == state->disk->node.site;
@@ -247,7 +246,7 @@ static void find_out_if_own(struct reader *r, const json_t *head)
 
 static enum status check_head(struct reader *r, const json_t *line)
 {
-    json_int_t format = number_of(line, "format");
+    json_int_t format = json_integer_at(line, "format");
 
     if (!view_eq_str(json_view_at(line, "archive"), "mainspring") || format < STORE_FORMAT_FIRST)
         return damaged(r, "not an archive");
@@ -257,7 +256,7 @@ static enum status check_head(struct reader *r, const json_t *line)
         return damaged(r,
                        "its format needs a higher feature level: upgrade all nodes, and run ctl cluster raise-level");
     find_out_if_own(r, line);
-    r->plan->history.exported_ms = (uint64_t)number_of(line, "created_at");
+    r->plan->history.exported_ms = (uint64_t)json_integer_at(line, "created_at");
     (void)snprintf(r->plan->version, sizeof(r->plan->version), "%s", json_text_at(line, "version"));
     return ST_OK;
 }
@@ -312,7 +311,7 @@ static struct message *message_of(const struct reader *r, const json_t *o, bool 
 {
     const json_t        *expires = json_object_get(o, "expires_in");
     struct message_parts parts = { .topic = json_view_at(o, "topic"),
-                                   .qos = (uint8_t)number_of(o, "qos"),
+                                   .qos = (uint8_t)json_integer_at(o, "qos"),
                                    .flags = (uint8_t)((retain ? MESSAGE_RETAIN : 0) | (expires ? MESSAGE_EXPIRES : 0)),
                                    .expiry_s = (uint32_t)json_integer_value(expires),
                                    .now_ms = clock_monotonic_ms() };
@@ -350,7 +349,7 @@ static enum status take_retained(struct reader *r, const json_t *o)
 
     r->counts.retained++;
     if (m && !view_starts_with(message_topic(m), VIEW("$SYS/"))) /* those describe the exporting node */
-        st = import_retained(r->plan, m, (uint64_t)number_of(o, "published_at"));
+        st = import_retained(r->plan, m, (uint64_t)json_integer_at(o, "published_at"));
     message_unref(m);
     return st;
 }
@@ -379,11 +378,11 @@ static bool skips_as_published(struct reader *r, enum import_kind kind, struct v
 static enum status take_message(struct reader *r, const json_t *o, enum import_target target, struct view name)
 {
     bool               retain = target != IMPORT_QUEUE && is_retained(o);
-    struct import_item item = { .queued = { .qos = (uint8_t)number_of(o, "qos"),
+    struct import_item item = { .queued = { .qos = (uint8_t)json_integer_at(o, "qos"),
                                             .retain = is_retained(o),
-                                            .subscription_id = (uint32_t)number_of(o, "id") },
-                                .due_ms = (uint64_t)number_of(o, "due_at"),
-                                .packet_id = (uint16_t)number_of(o, "packet_id") };
+                                            .subscription_id = (uint32_t)json_integer_at(o, "id") },
+                                .due_ms = (uint64_t)json_integer_at(o, "due_at"),
+                                .packet_id = (uint16_t)json_integer_at(o, "packet_id") };
     enum status        st = import_batch_takes(r->messages, target, name) ? ST_OK : flush_messages(r);
 
     if (st != ST_OK || r->dry_run)
@@ -402,13 +401,13 @@ static void note_in_flight(struct reader *r, json_t *o)
 {
     char key[24];
 
-    (void)snprintf(key, sizeof(key), "%lld", (long long)number_of(o, "packet_id"));
+    (void)snprintf(key, sizeof(key), "%lld", (long long)json_integer_at(o, "packet_id"));
     (void)json_object_set(r->window, key, o);
 }
 
 static int by_packet_id(const void *a, const void *b)
 {
-    return (int)(number_of(*(json_t *const *)a, "packet_id") - number_of(*(json_t *const *)b, "packet_id"));
+    return (int)(json_integer_at(*(json_t *const *)a, "packet_id") - json_integer_at(*(json_t *const *)b, "packet_id"));
 }
 
 /* Identifiers are given out in a circle: the oldest stands behind the widest gap. */
@@ -418,8 +417,8 @@ static size_t oldest_of(json_t *const *sorted, size_t count)
     json_int_t widest = 0;
 
     for (size_t i = 0; i < count; i++) {
-        json_int_t before = number_of(sorted[(i + count - 1) % count], "packet_id");
-        json_int_t gap = (number_of(sorted[i], "packet_id") + UINT16_MAX - before) % UINT16_MAX;
+        json_int_t before = json_integer_at(sorted[(i + count - 1) % count], "packet_id");
+        json_int_t gap = (json_integer_at(sorted[i], "packet_id") + UINT16_MAX - before) % UINT16_MAX;
 
         if (gap > widest) {
             widest = gap;
@@ -526,11 +525,11 @@ static enum status take_delayed(struct reader *r, const json_t *o)
 
     if (!m)
         return st == ST_OK ? ST_CORRUPT : st;
-    digest = delayed_digest((uint64_t)number_of(o, "due_at"), m);
+    digest = delayed_digest((uint64_t)json_integer_at(o, "due_at"), m);
     message_unref(m);
     is_present = match_present_delayed(r, digest);
-    if (!is_present &&
-        skips_as_published(r, IMPORT_DELAYED_MESSAGES, json_view_at(o, "topic"), (uint64_t)number_of(o, "due_at")))
+    if (!is_present && skips_as_published(r, IMPORT_DELAYED_MESSAGES, json_view_at(o, "topic"),
+                                          (uint64_t)json_integer_at(o, "due_at")))
         return ST_OK;
     if (!takes_new_item(r, IMPORT_DELAYED_MESSAGES, json_view_at(o, "topic"), digest, is_present))
         return ST_OK;
@@ -544,8 +543,8 @@ static struct inside_session session_of(const json_t *o)
 {
     return (struct inside_session){ .client_id = json_view_at(o, "clientid"),
                                     .username = json_view_at(o, "username"),
-                                    .version = (uint8_t)number_of(o, "version"),
-                                    .expiry_s = (uint32_t)number_of(o, "expiry"),
+                                    .version = (uint8_t)json_integer_at(o, "version"),
+                                    .expiry_s = (uint32_t)json_integer_at(o, "expiry"),
                                     .owner = strtoull(json_view_at(o, "owner").p, NULL, 16) };
 }
 
@@ -608,7 +607,7 @@ static enum status take_session_message(struct reader *r, json_t *o)
     if (!r->session || !view_eq(json_view_at(o, "clientid"), json_view_at(r->session, "clientid")))
         return ST_OK;    /* of a session that was left alone */
     r->counts.messages++;
-    if (number_of(o, "packet_id") == 0 || number_of(o, "qos") == 0)
+    if (json_integer_at(o, "packet_id") == 0 || json_integer_at(o, "qos") == 0)
         return take_message(r, o, IMPORT_QUEUE, json_view_at(o, "clientid"));
     note_in_flight(r, o);
     return ST_OK;
@@ -635,7 +634,7 @@ static enum status take_will(struct reader *r, const json_t *o)
     if (st != ST_OK || json_object_get(r->skipped, s.client_id.p))
         return st;
     if (skips_as_published(r, IMPORT_WILLS, s.client_id,
-                           r->plan->history.exported_ms + (uint64_t)number_of(o, "delay") * 1000))
+                           r->plan->history.exported_ms + (uint64_t)json_integer_at(o, "delay") * 1000))
         return ST_OK;
     if (!takes_new_item(r, IMPORT_WILLS, s.client_id, import_digest(DIGEST_WILL, s.client_id, VIEW("")), false))
         return ST_OK;
@@ -643,7 +642,7 @@ static enum status take_will(struct reader *r, const json_t *o)
     if (!will)
         return ST_CORRUPT;
     s.will = will;
-    s.will_delay_s = (uint32_t)number_of(o, "delay");
+    s.will_delay_s = (uint32_t)json_integer_at(o, "delay");
     st = r->dry_run ? ST_OK : inside_client_leave_will(r->client, &s);
     message_unref(will);
     r->counts.wills += st == ST_OK;
@@ -666,7 +665,7 @@ static enum status report_records(const struct reader *r, enum status st)
 static void begin_records(struct reader *r, const json_t *first_line)
 {
     r->records = queue_import_new(r->broker, stable_hash(json_view_at(first_line, "node")) ^
-                                                 (uint64_t)number_of(first_line, "created_at") << 1);
+                                                 (uint64_t)json_integer_at(first_line, "created_at") << 1);
 }
 
 static enum status take_action_record(struct reader *r, const json_t *o)

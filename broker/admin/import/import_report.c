@@ -5,11 +5,6 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/expr/json_text.h"
 
-static long long number_at(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
-
 static void print_notes(json_t *notes, const char *title, struct buffer *out)
 {
     const char *reason;
@@ -20,7 +15,7 @@ static void print_notes(json_t *notes, const char *title, struct buffer *out)
         buffer_printf(out, "%s:\n", title);
     json_object_foreach(notes, reason, note) {
         json_t   *examples = json_object_get(note, "examples");
-        long long more = number_at(note, "count") - (long long)json_array_size(examples);
+        long long more = json_integer_at(note, "count") - (long long)json_array_size(examples);
 
         buffer_printf(out, "  %s:\n", reason);
         json_array_foreach(examples, i, example)
@@ -55,10 +50,10 @@ static void print_report(const struct import_plan *p, json_t *counts, struct buf
     json_object_foreach(counts, key, v) {
         if (has_only_sessions && strcmp(key, import_kind_name(IMPORT_SESSIONS)) != 0)
             continue;
-        buffer_printf(out, "%s: %lld added, %lld changed, %lld unchanged", key, number_at(v, "added"),
-                      number_at(v, "changed"), number_at(v, "unchanged"));
-        if (number_at(v, "kept") > 0)
-            buffer_printf(out, ", %lld kept", number_at(v, "kept"));
+        buffer_printf(out, "%s: %lld added, %lld changed, %lld unchanged", key, json_integer_at(v, "added"),
+                      json_integer_at(v, "changed"), json_integer_at(v, "unchanged"));
+        if (json_integer_at(v, "kept") > 0)
+            buffer_printf(out, ", %lld kept", json_integer_at(v, "kept"));
         buffer_printf(out, "\n");
     }
     if (!has_only_sessions)
@@ -122,10 +117,10 @@ static void log_notes(const struct import_plan *p, const char *effect)
 
         if (p->format->has_emqx_settings)
             log_warn(NULL, "emqx_import_incomplete effect=%s count=%lld first=\"%.*s\" reason=\"%s\"", effect,
-                     number_at(note, "count"), VIEW_ARG(first), reason);
+                     json_integer_at(note, "count"), VIEW_ARG(first), reason);
         else
             log_warn(NULL, "import_incomplete effect=%s count=%lld first=\"%.*s\" reason=\"%s\"", effect,
-                     number_at(note, "count"), VIEW_ARG(first), reason);
+                     json_integer_at(note, "count"), VIEW_ARG(first), reason);
     }
 }
 
@@ -135,7 +130,7 @@ void import_report_log(const struct import_plan *p)
     const char *kind;
 
     json_object_foreach(logins, kind, note)
-        log_warn(NULL, "import_added_logins kind=%s count=%lld", kind, number_at(note, "count"));
+        log_warn(NULL, "import_added_logins kind=%s count=%lld", kind, json_integer_at(note, "count"));
     json_decref(logins);
     log_notes(p, "left_out");
     log_notes(p, "changed");

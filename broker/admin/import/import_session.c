@@ -34,11 +34,6 @@ struct restoration {
     struct restored_subscription items[BATCH_SUBSCRIPTIONS];
 };
 
-static json_int_t number_at(const json_t *o, const char *field)
-{
-    return json_integer_value(json_object_get(o, field));
-}
-
 static bool is_at_most(const json_t *o, const char *field, json_int_t max)
 {
     const json_t *value = json_object_get(o, field);
@@ -84,13 +79,13 @@ static void restore_on_worker(struct worker *w, struct question *question)
     batch->unanswered = 1;
     for (size_t i = 0; i < batch->count; i++) {
         struct restored_subscription *item = &batch->items[i];
-        struct sub_options            options = { .qos = (uint8_t)number_at(item->fields, "qos"),
-                                                  .no_local = number_at(item->fields, "nl") != 0,
-                                                  .retain_as_published = number_at(item->fields, "rap") != 0,
-                                                  .retain_handling = (uint8_t)number_at(item->fields, "rh"),
-                                                  .origin = (uint8_t)min_u64((uint64_t)number_at(item->fields, "origin"),
+        struct sub_options            options = { .qos = (uint8_t)json_integer_at(item->fields, "qos"),
+                                                  .no_local = json_integer_at(item->fields, "nl") != 0,
+                                                  .retain_as_published = json_integer_at(item->fields, "rap") != 0,
+                                                  .retain_handling = (uint8_t)json_integer_at(item->fields, "rh"),
+                                                  .origin = (uint8_t)min_u64((uint64_t)json_integer_at(item->fields, "origin"),
                                                                              FILTER_ORIGIN_REWRITE),
-                                                  .id = (uint32_t)number_at(item->fields, "id") };
+                                                  .id = (uint32_t)json_integer_at(item->fields, "id") };
 
         batch->unanswered++;
         item->refusal = session_restore_subscription(s, json_view_at(item->fields, "topic"), options, on_stored, item);

@@ -48,18 +48,13 @@ static void put_reading(json_t *readings, json_t *key, json_int_t total, json_in
     json_decref(key);
 }
 
-static json_int_t number_at(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
-
 static void read_rules(json_t *readings)
 {
     json_t     *rules = bridge_rule_metrics(), *metrics;
     const char *id;
 
     json_object_foreach(rules, id, metrics)
-        put_reading(readings, json_sprintf("rules/%s", id), number_at(metrics, "matched"), 0);
+        put_reading(readings, json_sprintf("rules/%s", id), json_integer_at(metrics, "matched"), 0);
     json_decref(rules);
 }
 
@@ -73,8 +68,8 @@ static void read_actions(json_t *readings, const struct conf_value *by_type)
             json_t *metrics = id ? bridge_action_metrics(json_string_view(id)) : NULL;
 
             if (metrics)
-                put_reading(readings, json_sprintf("actions/%s", json_string_value(id)), number_at(metrics, "matched"),
-                            number_at(metrics, "queuing"));
+                put_reading(readings, json_sprintf("actions/%s", json_string_value(id)),
+                            json_integer_at(metrics, "matched"), json_integer_at(metrics, "queuing"));
             json_decref(metrics);
             json_decref(id);
         }
@@ -99,7 +94,7 @@ static void read_devices(json_t *readings)
     size_t  i;
 
     json_array_foreach(devices, i, d)
-        put_reading(readings, json_sprintf("devices/%s", json_text_at(d, "name")), number_at(d, "readings"), 0);
+        put_reading(readings, json_sprintf("devices/%s", json_text_at(d, "name")), json_integer_at(d, "readings"), 0);
     json_decref(devices);
 }
 
@@ -111,8 +106,8 @@ static void read_links(json_t *readings)
     json_array_foreach(links, i, link) {
         const json_t *up = json_object_get(link, "up");
 
-        put_reading(readings, json_sprintf("links/%s", json_text_at(link, "name")), number_at(up, "messages"),
-                    number_at(up, "backlog_messages"));
+        put_reading(readings, json_sprintf("links/%s", json_text_at(link, "name")), json_integer_at(up, "messages"),
+                    json_integer_at(up, "backlog_messages"));
     }
     json_decref(links);
 }

@@ -44,11 +44,6 @@ bool session_lists_begin(struct view head)
 
 /* ---- reading ---- */
 
-static json_int_t number_at(const json_t *o, const char *field)
-{
-    return json_integer_value(json_object_get(o, field));
-}
-
 static void add_subscription(struct session_lists *lists, const char *client_id, json_t *row)
 {
     json_t *all = json_object_get(lists->subscriptions, client_id);
@@ -101,14 +96,14 @@ static void count_page(struct session_lists *lists, json_int_t number, int chang
     char key[24];
 
     (void)snprintf(key, sizeof(key), "%lld", (long long)number);
-    (void)json_object_set_new(lists->open_pages, key, json_integer(number_at(lists->open_pages, key) + change));
+    (void)json_object_set_new(lists->open_pages, key, json_integer(json_integer_at(lists->open_pages, key) + change));
 }
 
 static enum status read_page(struct import_plan *p, const json_t *page)
 {
     struct session_lists *lists = p->reader;
     const json_t         *meta = json_object_get(page, "meta"), *rows = json_object_get(page, "data");
-    json_int_t            number = number_at(meta, "page");
+    json_int_t            number = json_integer_at(meta, "page");
     enum status           st = ST_OK;
 
     if (json_object_get(page, "code")) {
@@ -221,11 +216,11 @@ static void note_differences(struct import_plan *p, const struct inside_session 
         import_plan_note_difference(p, s->client_id,
                                     "mqtt.session_owner is any, so every login with this client ID gets the session; "
                                     "set it to certificate or username");
-    if (number_at(client, "subscriptions_cnt") > (json_int_t)subscriptions)
+    if (json_integer_at(client, "subscriptions_cnt") > (json_int_t)subscriptions)
         import_plan_note_difference(
             p, s->client_id,
             "the client counts more subscriptions than the list has; delete its session here, and import new lists");
-    if (number_at(client, "mqueue_len") > 0)
+    if (json_integer_at(client, "mqueue_len") > 0)
         import_plan_note_difference(
             p, s->client_id, "messages wait for this client in the old broker; let it collect them before it moves");
 }
@@ -236,9 +231,9 @@ static enum status import_client(struct import_plan *p, struct inside_client *im
     const struct session_lists *lists = p->reader;
     struct inside_session session = { .client_id = view_of(id),
                                             .username = json_view_at(client, "username"),
-                                            .version = (uint8_t)number_at(client, "proto_ver"),
-                                            .expiry_s =
-                                                (uint32_t)min_u64((uint64_t)number_at(client, "expiry_interval"), UINT32_MAX),
+                                            .version = (uint8_t)json_integer_at(client, "proto_ver"),
+                                            .expiry_s = (uint32_t)min_u64(
+                                                (uint64_t)json_integer_at(client, "expiry_interval"), UINT32_MAX),
                                             .owner = owner_of(client) };
     json_t     *subscriptions = json_array(), *row;
     const char *topic;
@@ -272,7 +267,8 @@ static enum status import_clients(struct import_plan *p)
     if (st == ST_UNSUPPORTED)
         buffer_printf(&p->error, "sessions cannot be imported while node.private_fd_tables is set");
     json_object_foreach(lists->clients, id, row) {
-        bool is_persistent = number_at(row, "expiry_interval") > 0 && !json_is_true(json_object_get(row, "is_expired"));
+        bool is_persistent =
+            json_integer_at(row, "expiry_interval") > 0 && !json_is_true(json_object_get(row, "is_expired"));
         bool is_strict = p->conf->mqtt.strict_mode;
         bool can_connect = utf8_valid(view_of(id), is_strict) && utf8_valid(json_view_at(row, "username"), is_strict);
 

@@ -118,13 +118,6 @@ void reply_status(struct call *c, enum status st, const char *what)
     reply_error(c, status_http(st), error_code_of_status(st), "%s: %s", what, state_memory_explain(st));
 }
 
-json_t *json_text(struct view v)
-{
-    json_t *j = json_stringn(v.len ? v.p : "", v.len);
-
-    return j ? j : json_string("");
-}
-
 json_t *json_time(uint64_t unix_ms)
 {
     return json_string(rfc3339_format(unix_ms * 1000, 3, "+00:00").text);

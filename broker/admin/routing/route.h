@@ -13,6 +13,7 @@
 
 #include "broker/admin/access/identity.h"
 #include "broker/admin/http/http_server.h"
+#include "broker/lib/expr/json_text.h"
 
 struct admin;
 struct broker;
@@ -113,5 +114,3 @@ void reply_page_of(struct call *c, json_t *all);
 
 /* RFC 3339 with milliseconds. */
 json_t *json_time(uint64_t unix_ms);
-/* A name that a client chose: never NULL. */
-json_t *json_text(struct view v);

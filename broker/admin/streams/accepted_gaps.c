@@ -11,11 +11,6 @@
 
 #define KEY_PREFIX "a:%s/%s/"
 
-static uint64_t time_at(const json_t *object, const char *key)
-{
-    return (uint64_t)json_integer_value(json_object_get(object, key));
-}
-
 static bool is_accepted(const json_t *gap)
 {
     return json_object_get(gap, "accepted_at") != NULL;
@@ -23,7 +18,7 @@ static bool is_accepted(const json_t *gap)
 
 static bool lies_within(const json_t *gap, uint64_t from_ms, uint64_t to_ms)
 {
-    return time_at(gap, "from_ms") >= from_ms && time_at(gap, "to_ms") <= to_ms;
+    return json_unsigned_at(gap, "from_ms") >= from_ms && json_unsigned_at(gap, "to_ms") <= to_ms;
 }
 
 /* The rows come in the order of time, so a gap shows the first decision that covers it. */
@@ -33,7 +28,8 @@ static bool apply_decision(void *gaps, UNUSED struct view key, struct view value
     size_t  i;
 
     json_array_foreach((json_t *)gaps, i, gap) {
-        if (!is_accepted(gap) && lies_within(gap, time_at(decision, "from_ms"), time_at(decision, "to_ms")))
+        if (!is_accepted(gap) &&
+            lies_within(gap, json_unsigned_at(decision, "from_ms"), json_unsigned_at(decision, "to_ms")))
             (void)json_object_update(gap, json_object_get(decision, "mark"));
     }
     json_decref(decision);
@@ -74,7 +70,7 @@ static enum status store_decision(struct tables *t, const char *site, const char
 enum status accepted_gaps_add(struct tables *t, const char *site, json_t *entry, struct gap_acceptance a,
                               json_t *accepted)
 {
-    struct gap_acceptance stored = { 0, time_at(entry, "complete_until_ms"), a.by, a.note };
+    struct gap_acceptance stored = { 0, json_unsigned_at(entry, "complete_until_ms"), a.by, a.note };
     uint64_t              until_ms = min_u64(a.until_ms, stored.until_ms);
     json_t               *gap;
     size_t                i;
@@ -85,10 +81,10 @@ enum status accepted_gaps_add(struct tables *t, const char *site, json_t *entry,
             (void)json_array_append(accepted, gap);
         else if (is_accepted(gap))
             continue;
-        else if (time_at(gap, "from_ms") < a.from_ms)
-            stored.from_ms = max_u64(stored.from_ms, min_u64(a.from_ms, time_at(gap, "to_ms") + 1));
+        else if (json_unsigned_at(gap, "from_ms") < a.from_ms)
+            stored.from_ms = max_u64(stored.from_ms, min_u64(a.from_ms, json_unsigned_at(gap, "to_ms") + 1));
         else
-            stored.until_ms = min_u64(stored.until_ms, max_u64(until_ms + 1, time_at(gap, "from_ms")) - 1);
+            stored.until_ms = min_u64(stored.until_ms, max_u64(until_ms + 1, json_unsigned_at(gap, "from_ms")) - 1);
     }
     if (json_array_size(accepted) == 0)
         return ST_NOT_FOUND;

@@ -14,11 +14,6 @@
 
 enum { STAMP_AHEAD_MS = 100 };    /* the stamps of a burst run ahead of the clock */
 
-static uint64_t unsigned_at(const json_t *row, const char *name)
-{
-    return (uint64_t)json_integer_value(json_object_get(row, name));
-}
-
 static const char *action_of(const json_t *row)
 {
     return json_string_value(json_array_get(json_object_get(row, "actions"), 0));
@@ -26,7 +21,7 @@ static const char *action_of(const json_t *row)
 
 static struct site_times site_of(const json_t *row)
 {
-    if (unsigned_at(row, "site_id") == SOURCE_DIRECT)
+    if (json_unsigned_at(row, "site_id") == SOURCE_DIRECT)
         return (struct site_times){ .id = SOURCE_DIRECT, .complete_until_ms = direct_complete_until_ms(), .is_connected = true };
     return federation_site_times(json_text_at(row, "site"));
 }
@@ -35,7 +30,7 @@ struct repair_scope repair_scope_of(const json_t *row)
 {
     if (!replay_is_repair(row) && !json_is_true(json_object_get(row, "by_published")))
         return (struct repair_scope){ .from_ms = 0 };
-    return (struct repair_scope){ { unsigned_at(row, "site_id"), replay_is_repair(row) }, unsigned_at(row, "from_ms"), unsigned_at(row, "until_ms") };
+    return (struct repair_scope){ { json_unsigned_at(row, "site_id"), replay_is_repair(row) }, json_unsigned_at(row, "from_ms"), json_unsigned_at(row, "until_ms") };
 }
 
 static bool is_from_source(const struct message *m, uint64_t source)
@@ -66,25 +61,26 @@ bool repair_can_begin(const json_t *row)
 {
     struct site_times site = site_of(row);
 
-    return !site.is_connected || site.complete_until_ms >= unsigned_at(row, "until_ms");
+    return !site.is_connected || site.complete_until_ms >= json_unsigned_at(row, "until_ms");
 }
 
 const char *repair_failure(const json_t *row)
 {
     if (site_of(row).id == 0)
         return "the site is no longer known";
-    return bridge_repair_is_current(action_of(row), unsigned_at(row, "feed")) ? NULL
-                                                                              : "the action or its rules were changed";
+    return bridge_repair_is_current(action_of(row), json_unsigned_at(row, "feed"))
+               ? NULL
+               : "the action or its rules were changed";
 }
 
 static void send_marker(struct worker *w, const json_t *row, enum marker_kind kind, uint64_t from_ms)
 {
     const struct marker m = { .kind = kind,
-                              .source = unsigned_at(row, "site_id"),
-                              .feed = unsigned_at(row, "feed"),
+                              .source = json_unsigned_at(row, "site_id"),
+                              .feed = json_unsigned_at(row, "feed"),
                               .repair = strtoull(json_text_at(row, "id"), NULL, 16),
                               .from_ms = from_ms,
-                              .until_ms = unsigned_at(row, "until_ms") };
+                              .until_ms = json_unsigned_at(row, "until_ms") };
 
     bridge_repair_mark(w, action_of(row), &m);
 }
@@ -92,7 +88,7 @@ static void send_marker(struct worker *w, const json_t *row, enum marker_kind ki
 void repair_begin(struct worker *w, json_t *row, const struct survey *s)
 {
     struct site_times site = site_of(row);
-    uint64_t          from_ms = unsigned_at(row, "from_ms");
+    uint64_t          from_ms = json_unsigned_at(row, "from_ms");
     uint64_t          reach_ms =
         max_u64(max_u64(from_ms, site.listed_from_ms), repair_stream_reach_ms(w, s, site.first_connected_ms));
 
@@ -104,11 +100,11 @@ void repair_begin(struct worker *w, json_t *row, const struct survey *s)
 
 void repair_end(struct worker *w, json_t *row)
 {
-    if (unsigned_at(row, "missed") > 0)
+    if (json_unsigned_at(row, "missed") > 0)
         (void)json_object_set_new(
             row, "warning", json_string("no gap is closed, because the stream lost messages before they were read"));
     if (!json_object_get(row, "warning"))
-        send_marker(w, row, MARKER_REPAIR_END, unsigned_at(row, "reach_ms"));
+        send_marker(w, row, MARKER_REPAIR_END, json_unsigned_at(row, "reach_ms"));
     (void)json_object_set_new(row, "has_ended", json_true());
 }
 

@@ -28,11 +28,6 @@ enum { ROW_LAYOUT = 1, KEPT_MAX = 50, BATCH_COUNT = 512, BATCH_BYTES = 2 * MIB, 
 
 /* ---- rows ---- */
 
-static uint64_t number_at(const json_t *row, const char *name)
-{
-    return (uint64_t)json_integer_value(json_object_get(row, name));
-}
-
 static void set_number(json_t *row, const char *name, uint64_t n)
 {
     (void)json_object_set_new(row, name, json_integer((json_int_t)n));
@@ -40,7 +35,7 @@ static void set_number(json_t *row, const char *name, uint64_t n)
 
 static void add_to(json_t *row, const char *name, uint64_t more)
 {
-    set_number(row, name, number_at(row, name) + more);
+    set_number(row, name, json_unsigned_at(row, name) + more);
 }
 
 static bool is_running(const json_t *row)
@@ -109,7 +104,7 @@ static void prepare_for_people(json_t *row)
 {
     static const char *const hidden[] = { "positions", "starts",  "span", "stream_id", "from_ms",  "until_ms",
                                           "done_ms",   "site_id", "feed", "reach_ms",  "has_ended" };
-    uint64_t left = 0, span = number_at(row, "span");
+    uint64_t left = 0, span = json_unsigned_at(row, "span");
     size_t   i;
     json_t  *position;
 
@@ -238,7 +233,7 @@ enum status replay_create_repair(struct broker *b, struct collection *stream, js
         new_row(stream, json_string_value(json_array_get(json_object_get(repair, "rules"), 0)), from_us, until_us);
 
     (void)json_object_update(row, repair);
-    if (number_at(row, "site_id") == SOURCE_DIRECT && until_us == STREAM_LATEST)
+    if (json_unsigned_at(row, "site_id") == SOURCE_DIRECT && until_us == STREAM_LATEST)
         add_to(row, "until_ms", DIRECT_LEASE_MS);    /* after a change of rules, the period begins up to so much later */
     (void)json_object_set_new(row, "waits_for", json_string("the site's messages up to the end of the span"));
     return store_new_row(b, row, out);
@@ -297,7 +292,7 @@ static void finish(const char *failure)
                  json_text_at(row, "stream"), json_text_at(row, "rule"), failure);
     } else {
         log_info(NULL, "replay_done id=%s stream=\"%s\" rule=\"%s\" read=%" PRIu64, json_text_at(row, "id"),
-                 json_text_at(row, "stream"), json_text_at(row, "rule"), number_at(row, "read"));
+                 json_text_at(row, "stream"), json_text_at(row, "rule"), json_unsigned_at(row, "read"));
     }
     save();
     give_up();
@@ -412,7 +407,7 @@ static void open_reader(struct worker *w, const json_t *row)
             positions[i].done = 0;
         }
     }
-    if (c && c->rules.id == number_at(row, "stream_id"))
+    if (c && c->rules.id == json_unsigned_at(row, "stream_id"))
         replay.reader = stream_reader_resume(w, c, positions, (unsigned)json_array_size(list), run_batch, NULL);
     else
         finish("the stream has been deleted");
@@ -476,7 +471,7 @@ static void begin_repair(struct worker *w, json_t *row)
         finish(failure);
     } else {
         replay.saving++;
-        collection_survey(w, stream, (struct survey_wish){ .from_us = number_at(row, "from_ms") * 1000, .ensures = true }, on_surveyed, NULL);
+        collection_survey(w, stream, (struct survey_wish){ .from_us = json_unsigned_at(row, "from_ms") * 1000, .ensures = true }, on_surveyed, NULL);
     }
     collection_unref(stream);
 }
@@ -530,8 +525,8 @@ static void run_batch(void *arg)
 
 static void begin(struct worker *w, json_t *row)
 {
-    struct replay_times times = { (int64_t)number_at(row, "from_ms"), (int64_t)number_at(row, "until_ms"),
-                                  (int64_t)number_at(row, "done_ms") };
+    struct replay_times times = { (int64_t)json_unsigned_at(row, "from_ms"), (int64_t)json_unsigned_at(row, "until_ms"),
+                                  (int64_t)json_unsigned_at(row, "done_ms") };
     const char         *refusal;
 
     replay.worker = w;

@@ -25,6 +25,7 @@
 #include "broker/feature/feature.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/message.h"
 
 static const char *const prefixes[] = { "$events/", "$event/" };
@@ -90,13 +91,6 @@ static void finish(struct worker *w, struct telling *t, json_t *o)
 
 /* ---- words ---- */
 
-static json_t *text(struct view v)
-{
-    json_t *j = json_stringn(v.len ? v.p : "", v.len);
-
-    return j ? j : json_string("");    /* payloads may be no text */
-}
-
 static void put(json_t *o, const char *key, json_t *value)
 {
     (void)json_object_set_new(o, key, value);
@@ -111,10 +105,10 @@ static json_t *about(const struct client_info *ci)
     put(o, "ts", json_integer((json_int_t)clock_unix_ms()));
     if (!ci)
         return o;
-    put(o, "clientid", text(ci->client_id));
-    put(o, "username", ci->has_username ? text(client_info_shown_name(ci)) : json_string("undefined"));
-    put(o, "peerhost", text((struct view){ peer, client_info_peer_host(ci, peer, sizeof(peer)) }));
-    put(o, "peername", text((struct view){ peer, client_info_peer(ci, peer, sizeof(peer)) }));
+    put(o, "clientid", json_text(ci->client_id));
+    put(o, "username", ci->has_username ? json_text(client_info_shown_name(ci)) : json_string("undefined"));
+    put(o, "peerhost", json_text((struct view){ peer, client_info_peer_host(ci, peer, sizeof(peer)) }));
+    put(o, "peername", json_text((struct view){ peer, client_info_peer(ci, peer, sizeof(peer)) }));
     return o;
 }
 
@@ -123,14 +117,14 @@ static void put_message(json_t *o, const struct message *m, uint8_t qos)
     struct view from_username;
     struct view from = message_sender(m, &from_username);
 
-    put(o, "topic", text(message_topic(m)));
+    put(o, "topic", json_text(message_topic(m)));
     put(o, "qos", json_integer(qos));
-    put(o, "payload", text(message_payload(m)));
+    put(o, "payload", json_text(message_payload(m)));
     put(o, "flags", json_pack("{s:b}", "retain", (m->flags & MESSAGE_RETAIN) != 0));
     put(o, "publish_received_at", json_integer((json_int_t)message_published_unix_ms(m)));
     if (from.len) {
-        put(o, "from_clientid", text(from));
-        put(o, "from_username", from_username.len ? text(from_username) : json_string("undefined"));
+        put(o, "from_clientid", json_text(from));
+        put(o, "from_username", from_username.len ? json_text(from_username) : json_string("undefined"));
     }
 }
 
@@ -178,7 +172,7 @@ static void on_subscribed(struct session *s, const struct topic_filter *f, const
         !(t = begin(s->worker, "client_subscribed")))
         return;
     o = about(s->connection->client);
-    put(o, "topic", text(f->full));
+    put(o, "topic", json_text(f->full));
     put(o, "subopts", json_pack("{s:i, s:b, s:b, s:i}", "qos", (int)options->qos, "nl", (int)options->no_local, "rap",
                                 (int)options->retain_as_published, "rh", (int)options->retain_handling));
     finish(s->worker, t, o);
@@ -193,7 +187,7 @@ static void on_unsubscribed(struct session *s, struct view filter)
         !(t = begin(s->worker, "client_unsubscribed")))
         return;
     o = about(s->connection->client);
-    put(o, "topic", text(filter));
+    put(o, "topic", json_text(filter));
     finish(s->worker, t, o);
 }
 
@@ -240,7 +234,7 @@ static void publish_link_event(struct worker *w, const char *event, struct view 
     if (!t)
         return;
     o = about(NULL);
-    put(o, "clientid", text(peer));
+    put(o, "clientid", json_text(peer));
     put_message(o, m, m->qos);
     finish(w, t, o);
 }

@@ -175,3 +175,10 @@ enum status json_text_save(const char *path, const json_t *value)
     free(text);
     return st;
 }
+
+json_t *json_text(struct view v)
+{
+    json_t *j = json_stringn(v.len ? v.p : "", v.len);
+
+    return j ? j : json_string("");
+}

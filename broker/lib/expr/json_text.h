@@ -45,3 +45,17 @@ static inline struct view json_view_at(const json_t *object, const char *key)
 {
     return (struct view){ json_text_at(object, key), json_string_length(json_object_get(object, key)) };
 }
+
+/* The integer that an object has under `key`; 0 if it has none, or is no object. */
+static inline json_int_t json_integer_at(const json_t *object, const char *key)
+{
+    return json_integer_value(json_object_get(object, key));
+}
+
+static inline uint64_t json_unsigned_at(const json_t *object, const char *key)
+{
+    return (uint64_t)json_integer_at(object, key);
+}
+
+/* A string of bytes that a client chose. Never NULL: what is not UTF-8 becomes "". */
+json_t *json_text(struct view v);

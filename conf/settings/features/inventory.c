@@ -23,13 +23,6 @@ enum { PER_FILE_MAX = 200, OWN_AUTHORITIES_MAX = 20, KEY_MAX = 512, DAY_MS = 864
 
 /* ---- certificates ---- */
 
-static json_t *text_or_empty(struct view v)
-{
-    json_t *text = json_stringn(v.len ? v.p : "", v.len);
-
-    return text ? text : json_string("");
-}
-
 static json_t *time_text(const ASN1_TIME *time)
 {
     return json_string(rfc3339_format(max_u64(asn1_time_unix_ms(time), 1000) * 1000, 3, "+00:00").text);
@@ -42,7 +35,7 @@ static json_t *name_text(const X509_NAME *name)
     long    len = bio && X509_NAME_print_ex(bio, name, 0, XN_FLAG_RFC2253 & ~ASN1_STRFLGS_ESC_MSB) > 0
                       ? BIO_get_mem_data(bio, &text)
                       : 0;
-    json_t *shown = text_or_empty((struct view){ text, (size_t)len });
+    json_t *shown = json_text((struct view){ text, (size_t)len });
 
     BIO_free(bio);
     return shown;
@@ -57,7 +50,7 @@ static json_t *dns_names(const X509 *cert)
         const GENERAL_NAME *n = sk_GENERAL_NAME_value(names, i);
 
         if (n->type == GEN_DNS)
-            (void)json_array_append_new(list, text_or_empty((struct view){ (const char *)ASN1_STRING_get0_data(n->d.dNSName), (size_t)ASN1_STRING_length(n->d.dNSName) }));
+            (void)json_array_append_new(list, json_text((struct view){ (const char *)ASN1_STRING_get0_data(n->d.dNSName), (size_t)ASN1_STRING_length(n->d.dNSName) }));
     }
     GENERAL_NAMES_free(names);
     return list;
@@ -200,7 +193,7 @@ static void add_user(json_t *users, const char *source, struct view key, struct 
 {
     json_t *entry = users_of(users, source);
 
-    add_once(json_object_get(entry, "used_by"), text_or_empty(key));
+    add_once(json_object_get(entry, "used_by"), json_text(key));
     if (use.len > 0)
         add_once(json_object_get(entry, "uses"), json_sprintf("%.*s%s", VIEW_ARG(use), suffix));
 }
@@ -216,7 +209,7 @@ static struct view without_last_names(const char *key, unsigned count)
 
 static json_t *common_fields(const char *source, const char *name, const char *kind, const json_t *users)
 {
-    json_t *row = json_pack("{s:s, s:o, s:s}", "source", source, "name", text_or_empty(view_of(name)), "kind", kind);
+    json_t *row = json_pack("{s:s, s:o, s:s}", "source", source, "name", json_text(view_of(name)), "kind", kind);
 
     (void)json_object_update_new(row, json_deep_copy(users));
     return row;
