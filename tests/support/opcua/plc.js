@@ -32,6 +32,7 @@ class Plc {
         this.timers = new Map();
         this.counts = new Map();
         this.callsOf = new Map();
+        this.watches = new Map();
         this.requestsOf = {};
         this.faults = {};
         this.nodes.set('', this.namespace.addObject({ browseName: 'PLC', nodeId: 's=PLC', organizedBy: this.space.rootFolder.objects }));
@@ -188,6 +189,37 @@ class Plc {
         const node = this.nodes.get(name);
 
         node.setValueFromSource(this.variantOf(node, value), StatusCodes[status], new Date(unixMs));
+    }
+
+    // In the order of the object, with no request between them.
+    setEach(values) {
+        Object.entries(values).forEach(([name, value]) => this.set(name, value));
+    }
+
+    // Notes each write of a client to these numbers or booleans in a folder, for takeWrites().
+    watchWrites(folder, tags) {
+        const watch = { writes: [], wake: () => {} };
+
+        this.watches.set(folder, watch);
+        for (const tag of tags) {
+            const node = this.nodes.get(`${folder}.${tag}`);
+            const original = node.writeAttribute.bind(node);
+
+            node.writeAttribute = (context, what, done) => {
+                watch.writes.push([tag, Number(what.value.value.value), (performance.timeOrigin + performance.now()) / 1000]);
+                setImmediate(watch.wake);
+                return original(context, what, done);
+            };
+        }
+    }
+
+    // [tag, value, Unix seconds] of each write since the last call. It waits for the first.
+    async takeWrites(folder, timeoutMs) {
+        const watch = this.watches.get(folder);
+
+        if (watch.writes.length === 0)
+            await new Promise(resolve => setTimeout(watch.wake = resolve, timeoutMs));
+        return watch.writes.splice(0);
     }
 
     // Within one publishing cycle. With `unixMs`, each value's time is that plus the value.
