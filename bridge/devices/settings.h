@@ -45,10 +45,27 @@ struct tag {
     /* The tag model applies the rest, so drivers ignore it. */
     uint32_t               heartbeat_ms;
     bool                   local; /* no federation link has to carry its readings */
+    bool                   is_handshake; /* the trigger or the acknowledgement of a record */
     const char            *topic, *unit, *raw_unit, *description;
     const struct tag_loop *loop;
     double                 scale, offset, deadband, min, max; /* min and max are infinite unless they are set */
 };
+
+/* The key `edge`. By default a boolean trigger rises, and any other changes. */
+enum record_edge { EDGE_AUTO, EDGE_RISING, EDGE_CHANGE };
+
+/* records.NAME. A driver process has none. */
+struct record_settings {
+    const char         *name;
+    const char         *trigger, *acknowledge;
+    struct conf_strings tags;
+    int32_t             edge; /* enum record_edge */
+
+    uint32_t trigger_index, acknowledge_index; /* without `acknowledge`, both are the trigger's */
+    /* Copies, in the order of reading: the acknowledgement, the trigger, each of `tags`, and the trigger again. */
+    struct tag *read_order;
+};
+enum { RECORD_HANDSHAKE_TAGS = 2 };
 
 struct serial_settings {
     const char *device;
@@ -92,6 +109,9 @@ struct device_settings {
     uint32_t            period_ms, heartbeat_ms, window_ms, blocks_ms;
     int32_t             qos;
     bool                retain, batch, local;
+
+    struct record_settings *records;
+    uint32_t                record_count;
 
     struct conf_arena _arena;
 };

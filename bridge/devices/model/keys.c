@@ -57,6 +57,15 @@ static const struct key tag_rows[] = {
 static const struct tag tag_defaults = { .bit = -1, .scale = 1, .min = -INFINITY, .max = INFINITY };
 const struct key_table  tag_keys = TABLE(tag_rows, tag_defaults);
 
+static const struct key record_rows[] = {
+    { KEY(record_settings, trigger, TEXT), .is_required = true },
+    { KEY(record_settings, tags, TEXTS), .is_required = true },
+    { KEY(record_settings, acknowledge, TEXT) },
+    { KEY(record_settings, edge, CHOICE), .words = "auto rising change" },
+};
+static const struct record_settings record_defaults = { .edge = EDGE_AUTO };
+const struct key_table              record_keys = TABLE(record_rows, record_defaults);
+
 static const struct key serial_rows[] = {
     { KEY(serial_settings, device, TEXT), .is_required = true },
     { KEY(serial_settings, baud, INTEGER), .least = 110, .most = 4000000 },
@@ -70,6 +79,7 @@ static const struct key_table       serial_keys = TABLE(serial_rows, serial_defa
 static const struct key device_rows[] = {
     { .name = "driver", .kind = KEY_OTHER },
     { .name = "tags", .kind = KEY_OTHER },
+    { .name = "records", .kind = KEY_OTHER, .drivers = "modbus opcua s7" },
     { KEY(device_settings, topic, TEXT), .is_required = true },
     { KEY(device_settings, tags_file, PATH), .applies_in_place = true },
     { KEY(device_settings, endpoint, TEXT), .drivers = "modbus opcua s7 hart_ip hbm_stream" },
@@ -275,7 +285,7 @@ static void read_texts(struct key_reader *r, const struct key *k, const struct c
             out->items[out->count++] = conf_arena_text(r->arena, view_of(v->items[i]->text));
     }
     if (v->type != CONF_V_ARRAY || out->count < v->count)
-        keys_report(r, object, k->name, "must be a list of names, such as [scada, \"link:cloud\"]");
+        keys_report(r, object, k->name, "must be a list of names, such as [first, \"second:name\"]");
 }
 
 static void read_section(struct key_reader *r, const struct key *k, const struct conf_value *v, const void **out)

@@ -41,7 +41,7 @@ struct key_table {
     size_t            size; /* of the struct */
 };
 
-extern const struct key_table device_keys, tag_keys;
+extern const struct key_table device_keys, tag_keys, record_keys;
 
 struct key_reader {
     const struct conf  *conf;   /* NULL: paths and secrets are taken as they are written */

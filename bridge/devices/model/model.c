@@ -214,6 +214,13 @@ bool model_write_reading(const struct model *m, uint32_t tag, struct buffer *out
     return true;
 }
 
+const struct reading *model_last_reading(const struct model *m, uint32_t tag)
+{
+    const struct tag_state *s = &m->_tags[tag];
+
+    return s->has_reading && !s->is_masked ? &s->last.reading : NULL;
+}
+
 uint32_t model_revised_period_ms(const struct model *m, uint32_t tag)
 {
     return m->_tags[tag].revised_period_ms;

@@ -29,6 +29,8 @@ struct model_output {
     bool (*publish)(void *arg, const struct device_message *m);
     /* The state or its reason has changed. */
     void (*state_changed)(void *arg, const struct model *m);
+    /* A tag with is_handshake has a new last reading, changed or not. */
+    void (*handshake_read)(const struct model *m, uint32_t tag, bool has_gap);
     void  *arg;
     size_t max_payload_bytes; /* a larger batch or block is divided */
     bool
@@ -86,6 +88,8 @@ void model_forget_changes(struct model *m);
 MUST_USE bool model_write_reading(const struct model *m, uint32_t tag, struct buffer *out);
 /* The device answers, whether or not its program runs. */
 static inline bool model_is_connected(const struct model *m) { return m->_is_connected; }
+/* Valid until the next cycle. NULL: there is none, or the device has been offline since. */
+const struct reading *model_last_reading(const struct model *m, uint32_t tag);
 /* The period that the device has granted; 0: it has not said. */
 uint32_t model_revised_period_ms(const struct model *m, uint32_t tag);
 /* The first tag with a bad or doubted reading, and its reason. NULL: there is none. */

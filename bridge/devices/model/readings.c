@@ -71,6 +71,8 @@ static void take_reading(struct model *m, uint32_t tag, struct scaled now, bool 
               (is_plain && m->_now_ms >= s->due_ms) ||
               tag_state_differs(last, s->published.bits, r, m->settings->tags[tag].deadband);
     tag_state_keep(m, s, now, false);
+    if (UNLIKELY(m->settings->tags[tag].is_handshake))
+        m->_output->handshake_read(m, tag, s->has_gap);
     if (is_news)
         sending_publish_tag(m, tag, is_constant ? OCCASION_CONSTANT : OCCASION_NEWS);
     if (r->reason && !is_plain && strcmp(r->reason, "no_answer") == 0)

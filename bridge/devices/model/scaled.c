@@ -110,6 +110,14 @@ struct scaled scaled_from_raw(const struct tag *t, const struct reading *raw, st
     return s;
 }
 
+void scaled_write_value(const struct scaled *s, struct buffer *out)
+{
+    if (s->digits && s->reading.value.kind != TAG_VALUE_NONE)
+        put_rounded(out, s->reading.value.real, s->digits);
+    else
+        json_put_value(out, &s->reading.value);
+}
+
 void scaled_write(const struct tag *t, const struct scaled *s, int64_t received_ms, struct buffer *out)
 {
     static const char *const qualities[] = { ",\"quality\":\"good\"", ",\"quality\":\"uncertain\"",
@@ -117,10 +125,7 @@ void scaled_write(const struct tag *t, const struct scaled *s, int64_t received_
     const struct reading    *r = &s->reading;
 
     buffer_append_view(out, VIEW("\"value\":"));
-    if (s->digits && r->value.kind != TAG_VALUE_NONE)
-        put_rounded(out, r->value.real, s->digits);
-    else
-        json_put_value(out, &r->value);
+    scaled_write_value(s, out);
     if (r->unit || t->unit) {
         buffer_append_view(out, VIEW(",\"unit\":"));
         json_put_string(out, view_of(r->unit ? r->unit : t->unit));

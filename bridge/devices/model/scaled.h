@@ -12,6 +12,7 @@ struct scaled {
 
 /* Applies loop, scale and offset, and makes a value that is no number bad. A scaled array is written to `scratch`. */
 struct scaled scaled_from_raw(const struct tag *t, const struct reading *raw, struct buffer *scratch);
+void          scaled_write_value(const struct scaled *s, struct buffer *out);
 /* Appends "value":...,"quality":... without braces. received_ms 0 is left out. */
 void scaled_write(const struct tag *t, const struct scaled *s, int64_t received_ms, struct buffer *out);
 

@@ -6,6 +6,7 @@
 
 #include "bridge/devices/drivers.h"
 #include "bridge/devices/model/forwarding.h"
+#include "bridge/devices/model/record_section.h"
 #include "bridge/devices/model/tags_file.h"
 #include "bridge/devices/tag_name.h"
 #include "broker/lib/base/mem.h"
@@ -333,7 +334,7 @@ static void warn_of_denied_commands(const struct key_reader *r, const struct con
     bool              has_writable = false, has_user = false;
 
     for (uint32_t i = 0; i < s->tag_count; i++)
-        has_writable |= s->tags[i].writable;
+        has_writable |= s->tags[i].writable && !s->tags[i].is_handshake;
     for (size_t i = 0; i < s->writers.count; i++)
         has_user |= !view_starts_with(view_of(s->writers.items[i]), VIEW("link:"));
     warner.severity = CONF_WARNING;
@@ -477,6 +478,7 @@ static struct device_settings *read_device(struct key_reader *r, const char *nam
         device_settings_free(s);
         return NULL;
     }
+    record_section_read(r, v, s);
     warn_of_denied_commands(r, v, s);
     warn_of_unknown_links(r, v, s);
     warn_of_unforwarded_tags(r, v, s);

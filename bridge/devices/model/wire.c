@@ -266,6 +266,10 @@ void wire_put_settings(struct buffer *out, const struct device_settings *s)
     put_text(out, s->name);
     put_keys(out, &device_keys, s, false);
     wire_put_tags(out, s->tags, s->tag_count);
+    for (uint32_t i = 0; i < s->record_count; i++) { /* no driver reads these, but a reload compares them */
+        put_text(out, s->records[i].name);
+        put_keys(out, &record_keys, &s->records[i], false);
+    }
 }
 
 struct device_settings *wire_read_settings(struct cursor *c, const struct driver *driver)

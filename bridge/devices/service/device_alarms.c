@@ -1,7 +1,7 @@
 /* device_alarms.c - the broker's alarms about a device. */
 #include <stdlib.h>
 
-#include "bridge/devices/service/service.h"
+#include "bridge/devices/service/records.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -90,6 +90,11 @@ static bool is_not_forwarded(struct live_device *d, UNUSED uint64_t now_ms, char
     return d->forwarding_problem != NULL;
 }
 
+static bool has_waiting_record(struct live_device *d, uint64_t now_ms, char *text)
+{
+    return records_describe_problem(d, now_ms, text, TEXT_MAX);
+}
+
 static const struct {
     const char   *prefix;
     condition_fn *holds;
@@ -100,6 +105,7 @@ static const struct {
     { "device_clock_wrong/", has_wrong_clock },
     { "device_certificate_expiring/", has_expiring_certificate },
     { "device_not_forwarded/", is_not_forwarded },
+    { "device_record_waiting/", has_waiting_record },
 };
 
 /* text NULL: it is not active. */

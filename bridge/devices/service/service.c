@@ -11,6 +11,7 @@
 #include "bridge/devices/service/intake.h"
 #include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
+#include "bridge/devices/service/records.h"
 #include "bridge/devices/service/summary.h"
 #include "bridge/devices/thingspro/thingspro.h"
 #include "broker/core/broker.h"
@@ -306,6 +307,7 @@ static void free_model(struct live_device *d)
 {
     table_remove(&service.by_id, &d->item);
     device_alarms_clear(d);
+    records_stop(d);
     memset(&d->alarms, 0, sizeof(d->alarms));
     gateway_free(d->gateway);
     model_free(d->model);
@@ -317,10 +319,13 @@ void service_start_reading(struct live_device *d)
         service_set_offline(d, "no_node", "no node that its key nodes names is running with this device");
     else if (!d->gateway)
         process_add_device(d);
+    if (d->process)
+        records_start(d);
 }
 
 void service_stop_reading(struct live_device *d)
 {
+    records_stop(d);
     if (d->process)
         process_remove_device(d);
 }
@@ -417,6 +422,7 @@ static void change_tags(struct live_device *d, struct device_settings *next, str
         old_indexes[i] = find_unchanged_tag(d, &next->tags[i]);
         have_moved |= old_indexes[i] != i;
     }
+    records_stop(d);
     model_change_tags(d->model, next, old_indexes, have_moved && d->process);
     if (d->gateway)
         gateway_change_tags(d->gateway, next, old_indexes);
@@ -427,6 +433,8 @@ static void change_tags(struct live_device *d, struct device_settings *next, str
     d->digests = digests;
     if (have_moved && d->process)
         process_change_tags(d, old_indexes);
+    if (d->process)
+        records_start(d);
     free(old_indexes);
 }
 
@@ -679,7 +687,7 @@ void devices_start(struct broker *b, devices_audit_fn *audit)
 {
     service.broker = b;
     service.audit = audit;
-    life.output = (struct model_output){ .publish = publish, .state_changed = log_state };
+    life.output = (struct model_output){ .publish = publish, .state_changed = log_state, .handshake_read = records_note_reading };
     intake_add_hook();
     hook_add_store_ready(on_store_ready);
     hook_add_conf_changed(on_conf_changed);

@@ -12,6 +12,7 @@
 
 struct process;
 struct gateway;
+struct record;
 
 /* Of a device's settings and the files that they name. */
 struct digests {
@@ -35,6 +36,7 @@ struct live_device {
     struct model           *model;
     struct process         *process;     /* NULL for ThingsPro */
     struct gateway         *gateway;     /* only for ThingsPro */
+    struct record          *records;     /* records.h */
     json_t                 *tag_indexes; /* by name; made at the first use */
     bool                    is_outdated; /* its new settings are wrong, so it goes on with these, but takes no commands */
     char                   *forwarding_problem; /* of forwarding.h; or NULL */

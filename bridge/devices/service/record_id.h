@@ -1,0 +1,30 @@
+#pragma once
+/*
+ * record_id.h - the ID of a record's latest part, kept so that a repeat has the same ID after a crash or a failover.
+ *
+ * Each ID is a hash of the one before it and of the trigger's value. So the next ID can be published while it is being saved: if
+ * the save is lost, the same ID is computed again. Only the first one is random, and must be on disk before it is used.
+ *
+ *   key      device | NUL | NUL | record          in command_log.h, where no command's id has a NUL
+ *   text     id:16 | trigger:8 | values:8 | plc_resets:1 | saved:8           little-endian; the time in ms since 1970
+ *
+ * Threads    the service's worker.
+ */
+#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
+
+struct record_id {
+    uint8_t  bytes[16];
+    uint64_t trigger;    /* a hash of the trigger's value; 0: a rising trigger has no open part */
+    uint64_t values;     /* a hash of the record's values */
+    bool     plc_resets; /* the PLC has been seen to clear the acknowledgement itself */
+    bool     is_unsaved;
+};
+
+struct record_id record_id_random(void);
+/* A random one if there is none, or it is from before a restore. */
+struct record_id record_id_load(const char *device, const char *record);
+void             record_id_advance(struct record_id *id, uint64_t trigger);
+/* done() as for command_log_put(). */
+void record_id_save(const struct record_id *id, const char *device, const char *record,
+                    void (*done)(void *arg, enum status st, void *worker), void *arg);

@@ -1,0 +1,277 @@
+"""A record for each part: the handshakes with PLCs that count their parts and the broker's writes."""
+import json
+import os
+import struct
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from support.devices import snap7
+from support.devices.station import FIRST_SERIAL, ModbusStation, OpcUaStation, PartStation, S7Station, torque_of
+from support.nodes.api import Api
+from support.nodes.broker import Broker, not_in_static_file, shim
+from support.nodes.cluster import Cluster
+from support.nodes.ctl import ok, run
+from support.nodes.devices import driver_pids
+from support.nodes.edge import NanomqFile
+from support.nodes.federation_peers import client, linking
+from support.opcua.plc import Plc, require_driver
+from support.opcua.station import Station
+from support.servers.authority import Authority
+from support.servers.modbus import Relay
+from support.waiting import eventually
+
+pytestmark = pytest.mark.xdist_group("records")
+STREAMS = "streams.enable = true\n"
+TOPIC = "plant/press/records/part"
+PATIENT = "timeout = 60s"
+
+
+class Gateway(NanomqFile, Broker):
+    pass
+
+
+@pytest.fixture(scope="module")
+def gateway() -> Iterator[Station]:
+    with Station(STREAMS) as broker:
+        ok(broker, "streams", "create", "parts", "plant/+/records/#")
+        yield broker
+
+
+@contextmanager
+def reading(gateway: Station, plc: PartStation, settings: str = "", port: int | None = None) -> Iterator[Any]:
+    with gateway.reading(lambda name, topic: plc.device(name, topic, f"{PATIENT}\n{settings}", port)) as device:
+        device.until("state", state="online")
+        yield device
+
+
+def stored(broker: Broker, topic: str = "plant/press") -> list[dict[str, Any]]:
+    lines = ok(broker, "streams", "read", "parts", "--topic", f"{topic}/records/part").splitlines()
+    return [json.loads(line.split(" ", 2)[2]) for line in lines if "/records/" in line]
+
+
+def await_parts(plc: PartStation, count: int) -> None:
+    eventually(lambda: len(plc.acknowledged()) == count)
+
+
+def alarm_of(broker: Broker) -> str:
+    alarms = Api(broker).login().get("/alarms", activated="true").json["data"]
+    return "".join(alarm["message"] for alarm in alarms if alarm["name"].startswith("device_record_waiting/"))
+
+
+def assert_one_record_for_each_part(gateway: Station, plc: PartStation) -> None:
+    with reading(gateway, plc) as device:
+        plc.make(6)
+        await_parts(plc, 6)
+        expected = {"counter": [1, 2, 3, 4, 5, 6], "level": [1, 0] * 6, "self": [1] * 6, "reset": [0] * 6}[plc.handshake]
+        eventually(lambda: plc.writes(plc.acknowledge) == expected)
+    records = stored(gateway, device.topic)
+    assert [r["values"] for r in records] == [{"serial": n, "torque": torque_of(n), "temperature": 0} for n in plc.made()]
+    assert [r["trigger"] for r in records] == (expected if plc.handshake == "counter" else [True] * 6)
+    assert len({r["id"] for r in records}) == 6
+    assert list(records[0]) == ["id", "trigger", "values", "units", "quality", "ts"]
+    assert (records[0]["units"], records[0]["quality"]) == ({"torque": "Nm"}, "good")
+
+
+@pytest.mark.parametrize("handshake", ["counter", "level", "self", "reset"])
+def test_modbus_gives_one_record_for_each_part(gateway: Station, handshake: str) -> None:
+    with ModbusStation(handshake) as plc:
+        assert_one_record_for_each_part(gateway, plc)
+
+
+@pytest.mark.parametrize("handshake", ["counter", "level"])
+def test_s7comm_gives_one_record_for_each_part(gateway: Station, handshake: str) -> None:
+    if not snap7.library():
+        pytest.skip("Snap7 is not installed")
+    with S7Station(handshake) as plc:
+        assert_one_record_for_each_part(gateway, plc)
+
+
+@pytest.mark.slow
+def test_opc_ua_gives_one_record_for_each_part(gateway: Station) -> None:
+    require_driver()
+    with Plc() as server:
+        for handshake in ("counter", "level", "self", "reset"):
+            with OpcUaStation(handshake, server, handshake) as plc:
+                assert_one_record_for_each_part(gateway, plc)
+
+
+def test_a_bad_value_marks_the_record_and_the_line_goes_on(gateway: Station) -> None:
+    def marked() -> int:
+        return int(Api(gateway).login().get("/metrics", aggregate="true").json["devices.records.marked"])
+
+    before = marked()
+    with ModbusStation() as plc, reading(gateway, plc, "tags.temperature.address = 900") as device:
+        plc.make(1)
+        await_parts(plc, 1)
+    [record] = stored(gateway, device.topic)
+    assert record["values"] == {"serial": FIRST_SERIAL, "torque": torque_of(FIRST_SERIAL), "temperature": None}
+    assert (record["quality"], record["reasons"], marked()) == ("bad", {"temperature": "illegal_address"}, before + 1)
+
+
+def test_a_register_can_be_a_rising_trigger(gateway: Station) -> None:
+    with ModbusStation() as plc, reading(gateway, plc, "records.part.edge = rising") as device:
+        for step, value in enumerate((5, 0, 5, 0), 1):
+            plc.set(count=value)
+            eventually(lambda: len(plc.writes("count_ack")) == step)
+        assert plc.writes("count_ack") == [1, 0, 1, 0]
+    first, second = stored(gateway, device.topic)
+    assert first["values"] == second["values"] and first["id"] != second["id"]
+
+
+def test_without_acknowledge_each_edge_is_a_record_and_nothing_is_written(gateway: Station) -> None:
+    with ModbusStation() as plc:
+        plc.set(count=7)
+        with reading(gateway, plc, 'records.part.acknowledge = ""') as device:
+            device.until("count", value=7)
+            for count in (8, 9):
+                plc.set(serial=count, count=count)
+                assert device.until("part")["values"]["serial"] == count
+        assert device.seen["part"][0]["gap"] and plc.writes("count_ack") == []
+
+
+def test_the_acknowledgement_obeys_writable_and_the_limits() -> None:
+    with ModbusStation() as plc, Broker(STREAMS + plc.device("press", "plant/press", f"{PATIENT}\ntags.count_ack.writable = false")) as broker:
+        ok(broker, "streams", "create", "parts", "plant/+/records/#")
+        with client(broker, "panel", "plant/press/count") as panel:
+            plc.make(2)
+            while json.loads(panel.message().payload)["value"] != 1:
+                pass
+        assert "lacks writable" in ok(broker, "devices", "list", "press") and plc.writes("count_ack") == []
+        broker.change("count_ack.writable = false", "count_ack.max = 1")
+        assert "between its tag's min and max" in eventually(lambda: alarm_of(broker))
+        assert plc.writes("count_ack") == [1]
+        broker.change("count_ack.max = 1", "count_ack.max = 2")
+        await_parts(plc, 2)
+        assert len({(r["id"], r["trigger"]) for r in stored(broker)}) == 2
+
+
+def test_nothing_is_acknowledged_while_the_disk_hangs(tmp_path: Path) -> None:
+    not_in_static_file("preloading")
+    delay = tmp_path / "delay"
+    delay.write_bytes(bytes(8))
+    with ModbusStation() as plc:
+        broker = Broker(STREAMS + plc.device("press", "plant/press", PATIENT))
+        broker.env = {"LD_PRELOAD": str(shim("slow_sync")), "SLOW_SYNC_FILE": str(delay)}
+        with broker, client(broker, "live", TOPIC, qos=0) as live, delay.open("r+b", buffering=0) as file:
+            ok(broker, "streams", "create", "parts", "plant/+/records/#")
+            plc.make(1)
+            await_parts(plc, 1)
+            os.pwrite(file.fileno(), struct.pack("q", 600_000), 0)
+            try:
+                plc.make(1)
+                assert [json.loads(live.message().payload)["trigger"] for _ in range(2)] == [1, 2]
+                eventually(lambda: "the disk or the device is slow" in ok(broker, "alarms", "list"))
+                assert plc.writes("count_ack") == [1]
+            finally:
+                os.pwrite(file.fileno(), bytes(8), 0)
+            await_parts(plc, 2)
+
+
+def test_a_part_waits_until_something_stores_its_record() -> None:
+    """A connected subscriber does not, and neither does the input of a window."""
+    window = """rule_engine.rules.count { sql = "SELECT count(*) AS n FROM 'plant/#' GROUP BY TumblingWindow(hour, 1)", actions = [{ function = console }] }"""
+    with ModbusStation() as plc, Broker(STREAMS + window + "\n" + plc.device("press", "plant/press", PATIENT)) as broker, \
+            client(broker, "live", TOPIC) as live:
+        plc.make(1)
+        first, second = (json.loads(live.message().payload) for _ in range(2))
+        assert f"{TOPIC}: no stream, queue, durable session, link or action" in eventually(lambda: alarm_of(broker))
+        assert plc.writes("count_ack") == []
+        ok(broker, "streams", "create", "parts", "plant/+/records/#")
+        await_parts(plc, 1)
+        assert [r["id"] for r in stored(broker)] == [first["id"]] == [second["id"]]
+        eventually(lambda: not alarm_of(broker))
+
+
+@pytest.mark.parametrize("receiver", ["link", "action"])
+def test_a_receiver_that_is_away_stores_the_record(receiver: str, tmp_path: Path) -> None:
+    conf = {"link": linking(Authority(tmp_path, "sites"), "north", "127.0.0.1:1", 'up = [{ topic = "plant/#" }]'),
+            "action": f"""connectors.http.mes.url = "http://127.0.0.1:1"
+                actions.http.mes {{ connector = mes, parameters {{ path = "/parts", method = post }} }}
+                rule_engine.rules.mes {{ sql = "SELECT payload FROM '{TOPIC}'", actions = ["http:mes"] }}"""}[receiver]
+    with ModbusStation() as plc, Broker(conf + "\n" + plc.device("press", "plant/press", PATIENT)):
+        plc.make(2)
+        await_parts(plc, 2)
+
+
+@pytest.mark.parametrize("handshake, is_written", [("counter", False), ("level", False), ("level", True), ("reset", False), ("reset", True), ("self", True)])
+def test_after_a_crash_a_repeat_has_the_same_id_and_the_next_part_another(handshake: str, is_written: bool) -> None:
+    """The broker is killed while it waits for the answer to the third acknowledgement, which has reached the PLC or not."""
+    with ModbusStation(handshake) as plc, Relay(plc.port) as relay, \
+            Broker(STREAMS + plc.device("press", "plant/press", PATIENT, relay.port)) as broker:
+        ok(broker, "streams", "create", "parts", "plant/+/records/#")
+        plc.make(2)
+        await_parts(plc, 2)
+        eventually(lambda: handshake != "level" or len(relay.writes()) == 4)
+        before = len(relay.writes())
+        setattr(relay, "mutes" if is_written else "drops", lambda request: request.function > 4)
+        plc.make(2)
+        eventually(lambda: len(relay.writes()) > before)
+        broker.kill9()
+        relay.mutes = relay.drops = lambda request: False
+        if handshake in ("counter", "level"):
+            plc.set(temperature=21)
+        broker.start()
+        await_parts(plc, 4)
+        records = stored(broker)
+    assert [r["values"]["serial"] - FIRST_SERIAL for r in records] == ([0, 1, 2, 3] if is_written else [0, 1, 2, 2, 3])
+    assert len({r["id"] for r in records}) == len({(r["id"], r["values"]["serial"]) for r in records}) == 4
+
+
+@pytest.mark.slow
+def test_the_next_owner_in_a_cluster_repeats_a_part_with_the_same_id() -> None:
+    with ModbusStation("level") as plc, Relay(plc.port) as relay, \
+            Cluster(3, STREAMS + plc.device("press", "plant/press", PATIENT, relay.port), timeout_scale=1) as nodes:
+        ok(nodes[0], "streams", "create", "parts", "plant/+/records/#")
+        plc.make(1)
+        eventually(lambda: [request.count for request in relay.writes()][-1:] == [0])
+        relay.drops = lambda request: request.function > 4
+        plc.make(2)
+        eventually(lambda: relay.writes()[-1].count)
+        owner = next(node for node in nodes if driver_pids(node))
+        owner.kill9()
+        relay.drops = lambda request: False
+        plc.set(temperature=21)
+        await_parts(plc, 3)
+        records = stored(next(node for node in nodes if node is not owner))
+    parts = Counter((r["id"], r["values"]["serial"]) for r in records)
+    assert [serial for _, serial in parts] == plc.made() and len(dict(parts.keys())) == 3 and list(parts.values())[1] >= 2
+
+
+def test_a_gateway_with_a_nanomq_conf_keeps_records_for_a_session() -> None:
+    with ModbusStation() as plc, Gateway(f'listeners.tcp.bind = "127.0.0.1:0"\nmainspring {{ {plc.device("press", "plant/press", PATIENT)} }}') as broker:
+        client(broker, "mes", TOPIC, durable=True).close()
+        plc.make(2)
+        await_parts(plc, 2)
+        broker.kill9()
+        with client(broker.start(), "mes", durable=True) as mes:
+            assert [json.loads(mes.message().payload)["values"]["serial"] for _ in range(2)] == plc.made()
+
+
+def test_check_names_each_wrong_setting(tmp_path: Path) -> None:
+    cases = {
+        "a": ("tags = [t]", "a.trigger: is required"),
+        "b": ("trigger = t", "b.tags: is required"),
+        "c": ("trigger = t, tags = []", "c.tags: must name 1 to 1000 tags"),
+        "d": ("trigger = nowhere, tags = [t]", "d.trigger: the device has no valid tag nowhere"),
+        "e": ("trigger = t, tags = [t, t]", "e.tags: names t twice"),
+        "f": ("trigger = w, tags = [t], acknowledge = t", "f.acknowledge: the tag t lacks writable = true"),
+        "g": ("trigger = w, tags = [t], acknowledge = w, edge = change", "g.edge: must be rising"),
+        "h": ("trigger = t, tags = [t], acknowledge = w", None),
+        "i": ("trigger = t, tags = [t], acknowledge = w", "i.acknowledge: the record h shares a tag"),
+        "j": ("trigger = t, tags = [t], edge = falling", "j.edge: must be one of: auto rising change"),
+        "k": ("trigger = t, tags = [t], ack = w", "k.ack: unknown key"),
+        "l": ("trigger = t, tags = t", "l.tags: must be a list"),
+        '"m/n"': ("trigger = t, tags = [t]", "m/n: a record's name"),
+    }
+    records = "\n".join(f"records.{name} {{ {keys} }}" for name, (keys, _) in cases.items())
+    (tmp_path / "f").write_text(f"""devices.p {{ driver = modbus, topic = p, tcp = "127.0.0.1:1"
+            tags {{ t.address = 0, w {{ address = 1, writable = true }} }}\n{records} }}
+        devices.q {{ driver = thingspro, topic = q, source_topic = moxa, records.a {{ trigger = t, tags = [t] }} }}""")
+    report = run("check", "-c", "f", cwd=tmp_path).stdout
+    assert [message for _, message in cases.values() if message and f"devices.p.records.{message}" not in report] == []
+    assert "devices.q.records: unknown key" in report and "records.h" not in report and "names nobody" not in report
