@@ -1,14 +1,20 @@
 """The first example of each page on an Azure connector delivers the record that the page shows."""
+import base64
 import gzip
+import json
 import re
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from support.azure import iot
 from support.azure.lake import Lake
+from support.devices.station import ModbusStation
 from support.nodes.broker import not_in_static_file
 from support.nodes.guide import blocks_of, missing_lines, run_guide
+from support.servers.modbus import Relay
+from support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -62,3 +68,37 @@ def test_lake_guide(cloud, name, tmp_path):
     [path] = [blob["name"] for blob in lake.blobs(name)]
     assert re.fullmatch(r"raw/dt=[\d-]+/hh=\d\d/events/[^/]+\.jsonl\.gz", path)
     assert_shown(tmp_path, gzip.decompress(lake.read(name, path)).decode())
+
+
+def press_two_parts(plc, relay, started):
+    """Each value stays until the driver has polled it."""
+    def show(**values):
+        plc.set(**values)
+        polls = len(relay.requests)
+        eventually(lambda: sum(request.count > 1 for request in relay.requests[polls:]) >= 3)
+
+    eventually(started.exists)
+    for count, steps in enumerate(([(85, 70), (245, 81), (475, 78), (555, 82), (525, 74)], [(95, 79), (515, 76)]), 1):
+        show(serial=4710 + count)
+        for torque, temperature in steps:
+            show(torque=torque, temperature=temperature)
+        plc.set(count=count)
+        eventually(lambda: count in plc.writes("count_ack"))
+        show(serial=0)
+        show(torque=0)
+
+
+@pytest.mark.xdist_group("lake")
+def test_trace_a_part_guide(cloud, name, tmp_path):
+    """It runs pymodbus."""
+    lake, work = Lake.of(cloud), tmp_path / "work"
+    lake.azurite.createContainer(name)
+    with ModbusStation() as plc, Relay(plc.port) as relay, ThreadPoolExecutor(1) as program:
+        pressing = program.submit(press_two_parts, plc, relay, work / "started")
+        run_guide("connect/trace-a-part.md", tmp_path, {
+            "PLC": f"127.0.0.1:{relay.port}", "CONTAINER": name, "SIMULATOR": lake.connector(cloud.identity(name, "workload_identity"))})
+        pressing.result()
+    assert len((work / "alarms.txt").read_text().splitlines()) == 2
+    [curve] = json.loads((work / "dashboard.json").read_text())["data"]
+    assert json.loads(base64.b64decode(curve["payload"]))["torque"] == [8.5, 24.5, 47.5, 55.5, 52.5]
+    assert_shown(tmp_path, "".join(gzip.decompress(lake.read(name, blob["name"])).decode() for blob in lake.blobs(name)))
