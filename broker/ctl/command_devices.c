@@ -21,8 +21,9 @@ static void print_fields(struct buffer *out, const json_t *object, const char *c
 
 static void print_device(struct buffer *out, const json_t *device)
 {
-    static const char *const keys[] = { "driver",   "state", "reason",         "endpoint", "topic",   "tag_count",
-                                        "bad_tags", "gaps",  "missed_periods", "detail",   "problem", NULL };
+    static const char *const keys[] = { "driver", "state",     "reason",   "node", "endpoint",
+                                        "topic",  "tag_count", "bad_tags", "gaps", "missed_periods",
+                                        "detail", "problem",   NULL };
 
     buffer_printf(out, "Device(");
     ctl_print_value(out, json_object_get(device, "name"));

@@ -6,8 +6,11 @@
 
 #include "bridge/devices/model/scaled.h"
 #include "bridge/devices/service/command_log.h"
+#include "bridge/devices/service/inbox.h"
+#include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
-#include "broker/core/session/restored_commands.h"
+#include "broker/core/broker.h"
+#include "broker/core/receipts/hold.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
@@ -28,7 +31,7 @@ enum {
     KEPT_OUTPUT_MAX = 4 * KIB,
     AUDITED_VALUE_MAX = 4 * KIB,
     UNDER_WAY_MAX = 10000,
-    QUEUED_MAX_MS = 60000, /* at the device, however late its exp is */
+    QUEUED_MAX_MS = 60000, /* at the device or in the inbox, however late its exp is */
     UNDATED_LIFE_MAX_MS = 15 * 60000, /* how far ahead the exp of a command without iat may be */
     CLOCK_SKEW_MAX_MS = 5000, /* how far ahead an iat may be */
 };
@@ -44,7 +47,8 @@ struct command {
     struct buffer       key;    /* of command_log.h; empty: it has no valid id */
     int64_t             exp_ms, iat_ms; /* 0: none */
     uint64_t            began_ms;
-    bool                is_repeat, is_recorded;
+    bool                is_repeat, is_recorded; /* the latter: its row is pending */
+    bool                is_answered;
     bool                is_refused; /* by the first check, so its reason does not come from the device */
     enum command_result result;
     char               *detail, *output;
@@ -73,8 +77,15 @@ static void set_result(struct command *c, enum command_result result, const char
     c->output = output.len ? mem_strndup(output) : NULL;
 }
 
+static bool is_from_inbox(const struct command *c)
+{
+    return c->in && c->in->row;
+}
+
 static void free_command(struct command *c)
 {
+    if (is_from_inbox(c))
+        inbox_finish(c->in->row, c->is_answered);
     if (c->in)
         intake_free(c->in);
     commands.count--;
@@ -152,15 +163,32 @@ static void publish_answer(const struct command *c)
     buffer_fini(&props);
 }
 
+static void on_answer_stored(void *command, bool stored)
+{
+    struct command *c = command;
+
+    c->is_answered = stored || !service.is_closing;
+    free_command(c);
+}
+
 static void on_audited(struct letter *l, UNUSED void *worker)
 {
     struct command *c = CONTAINER_OF(l, struct command, job.letter);
+    struct hold    *h;
 
     if (c->job.expired) /* the workers have ended */
         write_audit_record(&c->job);
-    if (!service.is_stopped)
-        publish_answer(c);
-    free_command(c);
+    if (service.is_stopped) {
+        free_command(c);
+        return;
+    }
+    hold_open(service_worker());
+    publish_answer(c);
+    h = hold_close(service_worker());
+    if (h)
+        hold_then(h, on_answer_stored, c);
+    else
+        on_answer_stored(c, true);
 }
 
 static void count_result(const struct command *c)
@@ -178,6 +206,10 @@ static void count_result(const struct command *c)
 
 static void conclude(struct command *c)
 {
+    if (c->is_repeat && c->in->is_resent) { /* its first copy gets the answer */
+        free_command(c);
+        return;
+    }
     count_result(c);
     c->job = (struct job){ .letter.open = on_audited, .home = &service_worker()->mailbox, .run = write_audit_record };
     c->job.expired = service.is_stopped;
@@ -199,13 +231,27 @@ static void conclude_with(struct command *c, enum command_result result, const c
 
 /* ---- recording ---- */
 
-/* If the result could not be stored, the row stays pending, which reads as `unknown`. */
-static void on_result_recorded(void *command, UNUSED enum status st, UNUSED void *worker)
+/* Whoever takes it next goes by what the command log has then. */
+static void return_to_inbox(struct command *c)
+{
+    table_remove(&commands.open, &c->item);
+    for (struct command *next; c; c = next) {
+        next = c->next_repeat;
+        free_command(c);
+    }
+}
+
+/* If a single broker could not store the result, the row stays pending, which reads as `unknown`. */
+static void on_result_recorded(void *command, enum status st, UNUSED void *worker)
 {
     struct command *c = command, *repeat = c->next_repeat;
     struct buffer   output = { 0 };
     enum command_result result = c->result;
 
+    if (st != ST_OK && is_from_inbox(c)) {
+        return_to_inbox(c);
+        return;
+    }
     table_remove(&commands.open, &c->item);
     buffer_append_view(&output, view_of(c->output ? c->output : ""));
     conclude(c);
@@ -228,8 +274,10 @@ static void record_result(void *command, enum command_result result, const char 
         row.exp_ms = (int64_t)min_u64((uint64_t)c->exp_ms, clock_unix_ms() + 30 * UINT64_C(86400000));
     if (service.is_stopped)
         on_result_recorded(c, ST_CLOSED, NULL);
+    else if (c->is_recorded)
+        command_log_settle(buffer_view(&c->key), &row, on_result_recorded, c);
     else
-        command_log_put(buffer_view(&c->key), &row, on_result_recorded, c);
+        command_log_begin(buffer_view(&c->key), &row, on_result_recorded, c);
 }
 
 /* ---- checks ---- */
@@ -267,7 +315,7 @@ static enum command_result refuse(const char **detail, enum command_result resul
  * sender. The limits on iat and exp give the earliest time at which this broker can have accepted it. */
 static bool may_predate_restore(const struct command *c)
 {
-    int64_t restored_ms = restored_commands_started_unix_ms();
+    int64_t restored_ms = command_log_restored_ms();
     int64_t earliest_ms = c->iat_ms ? c->iat_ms - CLOCK_SKEW_MAX_MS : c->exp_ms - UNDATED_LIFE_MAX_MS;
 
     return restored_ms &&
@@ -297,6 +345,8 @@ static enum command_result check_command(const struct command *c, struct live_de
         return refuse(detail, COMMAND_INVALID, "the device has no such tag");
     if (left_ms <= 0)
         return refuse(detail, COMMAND_EXPIRED, "its exp, which counts milliseconds since 1970, has passed");
+    if (is_from_inbox(c) && !c->is_recorded && c->in->due_unix_ms <= (int64_t)clock_unix_ms())
+        return refuse(detail, COMMAND_EXPIRED, "it has waited a minute for a node that reads the device");
     if (store_clock_age_is_unknown(1))
         return refuse(detail, COMMAND_FAILED, "the broker's clock has not been set, so exp cannot be checked");
     if (!c->iat_ms && left_ms > UNDATED_LIFE_MAX_MS)
@@ -315,10 +365,26 @@ static enum command_result check_command(const struct command *c, struct live_de
             detail, COMMAND_UNKNOWN,
             "the broker was restored from a backup, and may have executed it before; a new command needs a new "
             "id, and an iat more than 5 seconds after the restored broker's first start");
+    if (!ownership_is_held(d))
+        return refuse(detail, COMMAND_OFFLINE, "this node no longer owns the device");
     if (d->model->state == DEVICE_OFFLINE)
         return refuse(detail, COMMAND_OFFLINE, d->model->detail);
     out->text = buffer_view(raw);
     return COMMAND_OK;
+}
+
+/* The record names the node and the epoch. */
+static bool has_own_pending_row(const struct command *c)
+{
+    char              *record = json_dumps(c->record, JSON_COMPACT);
+    struct buffer      storage = { 0 };
+    struct command_row row;
+    bool               is_own =
+        command_log_find(buffer_view(&c->key), &storage, &row) && row.is_pending && view_eq_str(row.text, record);
+
+    buffer_fini(&storage);
+    free(record);
+    return is_own;
 }
 
 /* Time has passed since the first check, and the settings may have changed. */
@@ -331,10 +397,14 @@ static void on_id_recorded(void *command, enum status st, UNUSED void *worker)
     const char            *detail = "its id could not be recorded";
     enum command_result    result = COMMAND_FAILED;
 
-    c->is_recorded = st == ST_OK;
+    c->is_recorded = st == ST_OK || (st == ST_EXISTS && has_own_pending_row(c));
+    if (!c->is_recorded && is_from_inbox(c)) {
+        return_to_inbox(c);
+        return;
+    }
     for (struct command *same = c; same; same = same->next_repeat)
         intake_release(same->in, c->is_recorded);
-    if (st == ST_OK && !disk_has_failed())
+    if (c->is_recorded && !disk_has_failed())
         result = check_command(c, d, &request, &raw, &detail);
     if (result == COMMAND_OK)
         process_ask(d, &request, record_result, c);
@@ -363,10 +433,13 @@ static void begin_command(struct command *c, struct live_device *d)
         record_result(c, result, detail, VIEW(""));
         return;
     }
+    if (is_from_inbox(c))
+        (void)json_object_set_new(c->record, "owner",
+                                  json_sprintf("%s/%llu", service.broker->node_name, (unsigned long long)d->epoch));
     record = json_dumps(c->record, JSON_COMPACT);
-    command_log_put(buffer_view(&c->key),
-                    &(struct command_row){ .is_pending = true, .exp_ms = c->exp_ms, .text = view_of(record) },
-                    on_id_recorded, c);
+    command_log_begin(buffer_view(&c->key),
+                      &(struct command_row){ .is_pending = true, .exp_ms = c->exp_ms, .text = view_of(record) },
+                      on_id_recorded, c);
     free(record);
 }
 
@@ -407,19 +480,19 @@ static int64_t read_time(const json_t *body, const char *name)
     return json_is_number(time) ? (int64_t)fmin(fmax(json_number_value(time), 1), 9e15) : 0;
 }
 
-static void read_message(struct command *c, const struct live_device *d)
+static void read_message(struct command *c)
 {
-    struct view payload = message_payload(c->in->message), id;
+    struct view payload = message_payload(c->in->message), topic = intake_device_topic(c->in), id;
 
     if (payload.len <= PAYLOAD_MAX)
         c->body = json_text_read(payload, JSON_REJECT_DUPLICATES | JSON_TEXT_KEEP_NUMBERS, NULL);
     id = json_string_view(json_object_get(c->body, "id"));
     if (id.len > 0 && id.len <= ID_MAX && strlen(id.p) == id.len)
-        buffer_printf(&c->key, "%s%c%s", d->settings->name, '\0', id.p);
+        buffer_printf(&c->key, "%s%c%s", c->in->device, '\0', id.p);
     c->exp_ms = read_time(c->body, "exp");
     c->iat_ms = read_time(c->body, "iat");
-    c->record = json_pack("{s:s, s:s, s:s*, s:o*, s:o*, s:o*, s:o*, s:s*, s:o*}", "device", d->settings->name, "topic",
-                          d->settings->topic, "id", buffer_len(&c->key) ? id.p : NULL, "tag",
+    c->record = json_pack("{s:s, s:s%, s:s*, s:o*, s:o*, s:o*, s:o*, s:s*, s:o*}", "device", c->in->device, "topic",
+                          topic.p, topic.len, "id", buffer_len(&c->key) ? id.p : NULL, "tag",
                           audited_value(json_object_get(c->body, "tag")), "value",
                           audited_value(json_object_get(c->body, "value")), "sender", repaired_string(c->in->sender),
                           "clientid", repaired_string(c->in->client_id), "peer_host", c->in->peer_host,
@@ -431,6 +504,21 @@ static void read_message(struct command *c, const struct live_device *d)
 static bool has_key(const struct table_item *item, const void *key)
 {
     return view_eq(buffer_view(&CONTAINER_OF((uintptr_t)item, struct command, item)->key), *(const struct view *)key);
+}
+
+static void conclude_as_repeat(struct command *c, const struct command_row *row)
+{
+    c->is_repeat = true;
+    set_result(c, row->result, "the id was used before", row->is_pending ? VIEW("") : row->text);
+    conclude(c);
+}
+
+static void give_up_result(struct command *c, const char *why)
+{
+    c->is_repeat = false;
+    c->is_recorded = true;
+    open_command(c);
+    record_result(c, COMMAND_UNKNOWN, why, VIEW(""));
 }
 
 /* True: the id is known, and the command gets its first result. */
@@ -450,18 +538,19 @@ static bool repeat_command(struct command *c)
         leader->next_repeat = c;
         if (leader->is_recorded) /* its sender's later acknowledgements must not wait for the device */
             intake_release(c->in, true);
+    } else if (is_known && row.is_pending && is_from_inbox(c) && command_log_is_unsettled(key)) {
+        give_up_result(c, "the device's owner changed before the result was known");
     } else if (is_known) {
-        set_result(c, row.result, "the id was used before", row.is_pending ? VIEW("") : row.text);
-        conclude(c);
+        conclude_as_repeat(c, &row);
     }
     buffer_fini(&storage);
     return is_known;
 }
 
-/* The broker ended between recording these ids and their results. */
+/* The broker ended between recording these ids and their results. In a cluster, their commands are still in the inbox. */
 static void recover_commands(void)
 {
-    json_t       *keys = command_log_pending();
+    json_t       *keys = service_is_clustered() ? NULL : command_log_pending();
     struct buffer storage = { 0 };
 
     commands.has_recovered = true;
@@ -476,30 +565,68 @@ static void recover_commands(void)
         c->record = json_text_read(row.text, 0, NULL);
         c->exp_ms = row.exp_ms;
         buffer_append_view(&c->key, key);
-        open_command(c);
-        record_result(c, COMMAND_UNKNOWN, "the broker ended before the result was known", VIEW(""));
+        give_up_result(c, "the broker ended before the result was known");
     }
     buffer_fini(&storage);
     json_decref(keys);
 }
 
-/* A sender who is denied neither uses up an id nor learns its result. */
-void commands_receive(struct live_device *d, struct intake *in)
+static void on_put_in_inbox(void *command, enum status st, UNUSED void *worker)
 {
-    struct command *c;
-    const char     *problem;
+    struct command *c = command;
+
+    intake_release(c->in, st == ST_OK || st == ST_LIMIT);
+    if (st == ST_LIMIT)
+        conclude_with(c, COMMAND_FAILED, "there is no memory to record its id");
+    else
+        free_command(c);
+}
+
+static const char *why_no_room(void)
+{
+    return commands.count > UNDER_WAY_MAX ? "too many commands are under way" : command_log_problem();
+}
+
+/* A result is the same on every node. Everything else is the owner's to decide. */
+static void pass_to_owner(struct command *c)
+{
+    int64_t            due_ms = (int64_t)min_u64((uint64_t)c->exp_ms, clock_unix_ms() + QUEUED_MAX_MS);
+    const char        *problem = inbox_problem() ? inbox_problem() : why_no_room();
+    struct buffer      storage = { 0 };
+    struct command_row row;
+    bool               is_known = command_log_find(buffer_view(&c->key), &storage, &row);
+
+    if (is_known && (!row.is_pending || c->in->is_resent || problem))
+        conclude_as_repeat(c, &row);
+    else if (problem)
+        conclude_with(c, COMMAND_FAILED, problem);
+    else
+        inbox_put(c->in, due_ms, on_put_in_inbox, c);
+    buffer_fini(&storage);
+}
+
+/* A sender who is denied neither uses up an id nor learns its result. A command in the inbox has passed the first checks, and its
+ * device may be gone. */
+void commands_receive(struct intake *in)
+{
+    struct live_device *d = service_find(in->device);
+    struct command     *c;
+    const char         *problem;
 
     if (!commands.has_recovered)
         recover_commands();
     c = new_command();
     c->in = in;
-    read_message(c, d);
-    if (!is_writer(d, in)) {
+    read_message(c);
+    if (!in->row && !is_writer(d, in)) {
         conclude_with(c, COMMAND_DENIED, why_denied(d, in));
     } else if (buffer_len(&c->key) == 0) {
+        c->is_repeat = in->is_resent;
         conclude_with(c, COMMAND_INVALID, "a command is a JSON object of at most 64 KB, with an id of 1 to 128 bytes");
+    } else if (!in->row && service_is_clustered()) {
+        pass_to_owner(c);
     } else if (!repeat_command(c)) {
-        problem = commands.count > UNDER_WAY_MAX ? "too many commands are under way" : command_log_problem();
+        problem = in->row ? NULL : why_no_room();
         if (problem)
             conclude_with(c, COMMAND_FAILED, problem);
         else
@@ -512,11 +639,18 @@ void commands_tick(void)
     if (!commands.has_recovered)
         recover_commands();
     command_log_tick();
+    if (service_is_clustered())
+        inbox_tick();
 }
 
 bool commands_are_done(void)
 {
-    return commands.count == 0;
+    return commands.count == 0 && !inbox_has_taken(NULL);
+}
+
+bool commands_are_done_with(const struct live_device *d)
+{
+    return !inbox_has_taken(d->settings->name);
 }
 
 void commands_stop(void)

@@ -21,8 +21,8 @@ void devices_close(void);
 /* Adds what is wrong with the section and its files, as CONF_INVALID and warnings. Thread: any that may read files. */
 void devices_find_invalid(const struct conf *conf, struct conf_report *report);
 
-/* [{"name","driver","state","reason","tags","bad_tags"}], as of the last second; "reason" only while a device is offline. The
- * caller's reference. Thread: any. */
+/* [{"name","driver","topic","node","state","reason","tags","bad_tags"}], as of the last second; "reason" only while a device is
+ * offline. In a cluster it has the states of all nodes' devices, and "node" is the owner. The caller's reference. Thread: any. */
 json_t *devices_summary(void);
 
 /* The drivers' certificates in a backup (backup_files.h). */

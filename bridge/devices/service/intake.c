@@ -80,6 +80,8 @@ void intake_release(struct intake *in, bool stored)
 static void free_unposted(struct intake *in)
 {
     message_unref(in->message);
+    free(in->device);
+    free(in->proof);
     free(in->sender);
     free(in->client_id);
     free(in->peer_host);
@@ -110,6 +112,13 @@ struct view intake_correlation_data(const struct intake *in)
     return find_property(in->message, PROP_CORRELATION_DATA);
 }
 
+struct view intake_device_topic(const struct intake *in)
+{
+    struct view topic = message_topic(in->message);
+
+    return (struct view){ topic.p, topic.len - strlen(COMMAND_LEVEL) };
+}
+
 bool intake_has_proved_sender(const struct intake *in)
 {
     return in->is_verified && in->is_link == view_starts_with(view_of(in->sender), VIEW("link:"));
@@ -132,10 +141,11 @@ static void open_intake(struct letter *l, void *worker)
     const char    *name = in->is_command ? device_of_command(message_topic(in->message)) : NULL;
 
     (void)atomic_fetch_sub(&((struct worker *)worker)->backlog, 1);
+    in->device = name ? mem_strdup(name) : NULL;
     if (service.is_stopped || (in->is_command && !name))
         intake_free(in);
     else if (in->is_command)
-        commands_receive(service_find(name), in);
+        commands_receive(in);
     else
         gateways_receive(in);
 }
@@ -199,7 +209,7 @@ static void name_sender(struct intake *in, const struct publish_request *r)
     if (client) {
         buffer_append_view(&name, client_info_shown_name(client));
         in->is_verified = client->proved.username != PROOF_NONE;
-        in->proof = proof_name(client->proved.username);
+        in->proof = in->is_verified ? mem_strdup(proof_name(client->proved.username)) : NULL;
         in->client_id = mem_strndup(client->client_id);
         in->peer_host = mem_strndup((struct view){ host, client_info_peer_host(client, host, sizeof(host)) });
     } else if (r && r->link) {
@@ -217,6 +227,7 @@ static void name_sender(struct intake *in, const struct publish_request *r)
         buffer_printf(&name, "(altered)");
         in->is_altered = true;
         in->is_verified = false;
+        free(in->proof);
         in->proof = NULL;
     }
     in->sender = mem_strndup(buffer_view(&name));
@@ -278,7 +289,8 @@ static bool is_denied(const struct intake *in)
     return denied;
 }
 
-/* The first copy of a repeated QoS 2 command has been answered. */
+/* A repeated QoS 2 command is not routed again. If it is denied, its first copy has been answered. Otherwise that copy's
+ * id may not be on disk yet, and the node that has it may fail. */
 static bool intercept_denied(struct worker *w, struct publish_request *r, struct message *m)
 {
     struct intake *in;
@@ -288,7 +300,8 @@ static bool intercept_denied(struct worker *w, struct publish_request *r, struct
         return false;
     in = new_intake(w, r, m, true);
     in->is_withheld = denied = is_denied(in);
-    if (denied && !(r && r->again))
+    in->is_resent = r && r->again;
+    if (denied != in->is_resent)
         post_intake(w, r, in);
     else
         free_unposted(in);

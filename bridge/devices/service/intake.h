@@ -10,6 +10,7 @@
 #include "bridge/devices/service/service.h"
 
 struct hold;
+struct inbox_row;
 struct publish_request;
 
 struct intake {
@@ -22,11 +23,17 @@ struct intake {
     bool  is_link;
     bool  is_withheld; /* it was not routed, so it is denied even if `writers` has changed since */
     bool  is_altered;  /* as in publish_request */
-    const char *proof; /* who has proved the user name; or NULL */
+    bool  is_resent;   /* a QoS 2 message that was routed before, though perhaps not recorded */
+    char *device;
+    char *proof;          /* who has proved the user name; or NULL */
     char *sender;         /* the user name, "link:NAME", or a word for the way that it came */
     char *client_id;      /* or NULL */
     char *peer_host;      /* or NULL */
     char *response_topic; /* NULL: none, or the sender may not use it */
+
+    /* Only for a command out of the inbox. */
+    struct inbox_row *row;
+    int64_t           due_unix_ms; /* it waits no longer */
 
     struct worker *_from;
     struct hold   *_hold;
@@ -44,5 +51,7 @@ void intake_release(struct intake *in, bool stored);
 void intake_free(struct intake *in);
 /* Whether `writers` can name the sender: it is proved, and no user has the name of a link. */
 bool intake_has_proved_sender(const struct intake *in);
+/* The topic of the device that a command is for. */
+struct view intake_device_topic(const struct intake *in);
 /* The Correlation Data; p NULL: none. */
 struct view intake_correlation_data(const struct intake *in);

@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "bridge/devices/service/commands.h"
 #include "bridge/devices/service/placement.h"
 #include "bridge/devices/service/process.h"
 #include "broker/core/broker.h"
@@ -201,7 +202,8 @@ static void follow_plan(struct live_device *d, uint64_t now_ms)
 
 static bool has_finished(const struct live_device *d, uint64_t now_ms)
 {
-    return !process_has_questions(d) || now_ms >= d->role_ms + LEAVE_MS + d->settings->timeout_ms;
+    return (!process_has_questions(d) && commands_are_done_with(d)) ||
+           now_ms >= d->role_ms + LEAVE_MS + d->settings->timeout_ms;
 }
 
 static void wind_down(struct live_device *d, uint64_t now_ms)

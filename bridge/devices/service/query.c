@@ -7,6 +7,7 @@
 #include "bridge/devices/model/section.h"
 #include "bridge/devices/service/gateway.h"
 #include "bridge/devices/service/process.h"
+#include "bridge/devices/service/summary.h"
 #include "broker/lib/base/awaited.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
@@ -90,8 +91,9 @@ static void put_reading(struct buffer *out, struct view members)
     json_put_string(out, view_skip((struct view){ members.p, end ? (size_t)(end - members.p) : members.len }, strlen("\"value\":")));
 }
 
-static void put_tag(struct buffer *out, const struct model *m, uint32_t i)
+static void put_tag(struct buffer *out, const struct live_device *d, uint32_t i)
 {
+    const struct model *m = d->model;
     const struct tag *t = &m->settings->tags[i];
     struct buffer     reading = { 0 };
 
@@ -102,7 +104,7 @@ static void put_tag(struct buffer *out, const struct model *m, uint32_t i)
     buffer_printf(out, ",\"writable\":%s,\"period_ms\":%u", t->writable ? "true" : "false", t->period_ms);
     if (model_revised_period_ms(m, i))
         buffer_printf(out, ",\"revised_period_ms\":%u", model_revised_period_ms(m, i));
-    if (model_write_reading(m, i, &reading))
+    if (summary_is_first_hand(d) && model_write_reading(m, i, &reading))
         put_reading(out, buffer_view(&reading));
     else
         put_text(out, "unit", t->unit);
@@ -149,32 +151,42 @@ static void put_unstarted_device(struct buffer *out, bool is_first, const char *
         "\"can_browse\":false,\"can_trust\":false,\"facts\":{}");
 }
 
+static void put_state(struct buffer *out, const struct model *m)
+{
+    char *facts = m->facts ? json_dumps(m->facts, JSON_COMPACT) : NULL;
+
+    put_text(out, "state", device_state_name(m->state));
+    put_text(out, "reason", m->state == DEVICE_OFFLINE ? m->reason : NULL);
+    put_text(out, "detail", m->state == DEVICE_OFFLINE ? m->detail : NULL);
+    buffer_printf(out,
+                  ",\"since_ms\":%lld,\"bad_tags\":%u,\"readings\":%llu,\"gaps\":%llu,\"missed_periods\":%llu,"
+                  "\"refused\":%llu,\"facts\":%s",
+                  (long long)m->since_ms, m->bad_tags, (unsigned long long)m->readings, (unsigned long long)m->gaps,
+                  (unsigned long long)m->missed_periods, (unsigned long long)m->refused, facts ? facts : "{}");
+    free(facts);
+}
+
 /* Without the closing brace. */
 static void put_device(struct buffer *out, bool is_first, const struct live_device *d)
 {
-    const struct model           *m = d->model;
     const struct device_settings *s = d->settings;
-    char                         *facts = m->facts ? json_dumps(m->facts, JSON_COMPACT) : NULL;
+    struct device_owner           owner = summary_status_of(d).owner;
 
     begin_object(out, is_first, s->name);
     put_text(out, "driver", s->driver->name);
     put_text(out, "topic", s->topic);
     put_endpoint(out, s);
-    put_text(out, "state", device_state_name(m->state));
-    put_text(out, "reason", m->state == DEVICE_OFFLINE ? m->reason : NULL);
+    put_text(out, "node", *owner.node ? owner.node : NULL);
+    if (!summary_is_first_hand(d))
+        buffer_append_view(out, VIEW(",\"state\":\"unknown\",\"facts\":{}"));
+    else
+        put_state(out, d->model);
     put_problem(out,
                 d->is_outdated ? "The device runs with its earlier settings, and denies commands"
                                : "Wrong tags are left out",
                 problem_of(s->name));
-    put_text(out, "detail", m->state == DEVICE_OFFLINE ? m->detail : NULL);
-    buffer_printf(out,
-                  ",\"since_ms\":%lld,\"tag_count\":%u,\"bad_tags\":%u,\"readings\":%llu,\"gaps\":%llu,"
-                  "\"missed_periods\":%llu,\"refused\":%llu,\"can_browse\":%s,\"can_trust\":%s,\"facts\":%s",
-                  (long long)m->since_ms, s->tag_count, m->bad_tags, (unsigned long long)m->readings,
-                  (unsigned long long)m->gaps, (unsigned long long)m->missed_periods, (unsigned long long)m->refused,
-                  s->driver->can_browse ? "true" : "false", s->driver->can_trust ? "true" : "false",
-                  facts ? facts : "{}");
-    free(facts);
+    buffer_printf(out, ",\"tag_count\":%u,\"can_browse\":%s,\"can_trust\":%s", s->tag_count,
+                  s->driver->can_browse ? "true" : "false", s->driver->can_trust ? "true" : "false");
 }
 
 static void list_devices(struct query *q)
@@ -206,7 +218,7 @@ static void show_device(struct query *q, const struct live_device *d)
         put_unstarted_device(&q->answer, true, q->device);
     buffer_append_view(&q->answer, VIEW(",\"tags\":["));
     for (uint32_t i = 0; d && i < d->settings->tag_count; i++)
-        put_tag(&q->answer, d->model, i);
+        put_tag(&q->answer, d, i);
     buffer_append_view(&q->answer, VIEW("]}"));
     finish(q, ST_OK);
 }
@@ -360,8 +372,17 @@ static void answer_query(UNUSED struct worker *w, void *query)
         show_device(q, d);
     else if (!d)
         fail(q, ST_INVALID, problem_of(q->device));
+    else if (!summary_is_first_hand(d))
+        fail(q, ST_BUSY, "the device is moving to another node, or this node is cut off from its cluster");
     else
         ask_device(q, d);
+}
+
+bool devices_find_owner(const char *device, char *node, size_t size)
+{
+    struct device_owner owner;
+
+    return ownership_find(device, &owner) && snprintf(node, size, "%s", owner.node) > 0;
 }
 
 enum status devices_query(const struct device_query *asked, json_t **out, struct buffer *why)

@@ -19,6 +19,9 @@ struct device_query {
     const json_t *tags;
 };
 
-/* ST_NOT_FOUND: no such device. ST_INVALID: it cannot be asked that, or has refused. ST_BUSY: it is offline, or did not answer.
+/* The name of the node that reads the device. False: there is none now, or this is a single broker. */
+MUST_USE bool devices_find_owner(const char *device, char *node, size_t size);
+/* Only this node is asked, so another node's device has the state "unknown".
+ * ST_NOT_FOUND: no such device. ST_INVALID: it cannot be asked that, or has refused. ST_BUSY: it is offline, or did not answer.
  * `why` then has a sentence. */
 MUST_USE enum status devices_query(const struct device_query *q, json_t **out, struct buffer *why);

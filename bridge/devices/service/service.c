@@ -8,6 +8,7 @@
 #include "bridge/devices/model/section.h"
 #include "bridge/devices/service/commands.h"
 #include "bridge/devices/service/gateway.h"
+#include "bridge/devices/service/inbox.h"
 #include "bridge/devices/service/intake.h"
 #include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
@@ -52,8 +53,6 @@ static struct {
     unsigned            ticks, closing_ticks;
     uint32_t            last_id;
     struct model_output output;
-    uint64_t            summary_digest;
-    long long           gauges[3];
     sem_t               closed;
     bool                is_awaited; /* main waits for `closed` */
     bool                is_storing_last_states;
@@ -187,53 +186,6 @@ static void log_state(UNUSED void *arg, const struct model *m)
 
 /* ---- every second ---- */
 
-static void set_gauges(long long offline, long long bad_tags)
-{
-    static const enum metric metrics[] = { METRIC_DEVICES_COUNT, METRIC_DEVICES_OFFLINE, METRIC_DEVICES_BAD_TAGS };
-    const long long          now[] = { (long long)service.count, offline, bad_tags };
-
-    for (size_t i = 0; i < ARRAY_LEN(metrics); i++) {
-        metric_add(metrics[i], now[i] - life.gauges[i]);
-        life.gauges[i] = now[i];
-    }
-}
-
-static json_t *summarize(void)
-{
-    json_t *list = service.count ? json_array() : NULL;
-
-    for (size_t i = 0; i < service.count; i++) {
-        const struct model *m = service.devices[i]->model;
-
-        (void)json_array_append_new(list,
-                                    json_pack("{s:s, s:s, s:s, s:s*, s:I, s:I}", "name", m->settings->name, "driver",
-                                              m->settings->driver->name, "state", device_state_name(m->state), "reason",
-                                              m->state == DEVICE_OFFLINE ? m->reason : NULL, "tags",
-                                              (json_int_t)m->settings->tag_count, "bad_tags", (json_int_t)m->bad_tags));
-    }
-    return list;
-}
-
-static void report_states(uint64_t now_ms)
-{
-    long long offline = 0, bad_tags = 0;
-    uint64_t  digest = 0;
-
-    for (size_t i = 0; i < service.count; i++) {
-        struct live_device *d = service.devices[i];
-        const uint64_t      facts[] = { d->id, d->model->state, (uintptr_t)d->model->reason, d->model->bad_tags, d->digests.all };
-
-        device_alarms_update(d, now_ms);
-        offline += d->model->state == DEVICE_OFFLINE;
-        bad_tags += d->model->bad_tags;
-        digest = hash_bytes_seeded(facts, sizeof(facts), digest);
-    }
-    set_gauges(offline, bad_tags);
-    if (digest != life.summary_digest)
-        devices_set_summary(summarize());
-    life.summary_digest = digest;
-}
-
 static void release_main(void)
 {
     if (life.is_awaited)
@@ -274,13 +226,13 @@ static void on_tick(UNUSED evutil_socket_t fd, UNUSED short what, void *worker)
         tick_device(w, service.devices[i], is_second);
     if (is_second && !service.is_closing) {
         commands_tick();
-        report_states(w->now_ms);
+        summary_update(w->now_ms);
     }
     is_at_rest = processes_are_gone() && ownership_is_idle();
     if (life.is_awaited &&
         ((is_at_rest && commands_are_done() && !life.is_storing_last_states) || ++life.closing_ticks >= CLOSE_TICKS))
         release_main();
-    if (service.count == 0 && is_at_rest && !life.is_awaited)
+    if (service.count == 0 && is_at_rest && !life.is_awaited && !service_is_clustered())
         stop_timer();
 }
 
@@ -516,7 +468,7 @@ static void apply_change(struct worker *w, void *change)
     }
     processes_settle();
     intake_follow_devices();
-    report_states(w->now_ms);
+    summary_update(w->now_ms);
     start_timer(w);
 }
 
@@ -598,6 +550,7 @@ static void on_store_ready(struct broker *b)
 {
     reserve_room_for_sites(b->conf);
     life.first = read_change(b->conf);
+    inbox_watch(b);
 }
 
 static void on_conf_changed(UNUSED struct broker *b, UNUSED const struct conf *before, const struct conf *after)
@@ -673,7 +626,7 @@ static void on_worker_stopped(struct worker *w)
     json_decref(service.problems);
     service.problems = NULL;
     intake_follow_devices();
-    devices_set_summary(NULL);
+    summary_clear();
 }
 
 static void on_workers_ended(UNUSED struct broker *b)

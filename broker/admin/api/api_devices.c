@@ -1,10 +1,49 @@
-/* api_devices.c - the devices of this broker. */
+/* api_devices.c - the devices of this broker, or of its cluster. */
 #include <ctype.h>
 
 #include "bridge/devices/service/query.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/queries/elsewhere.h"
+#include "broker/lib/expr/json_text.h"
 
-enum { FINGERPRINT_DIGITS = 64 };
+enum { FINGERPRINT_DIGITS = 64, DEVICE_WAIT_MS = 35000 };
+
+/* If the owner is silent, this node still shows the device's settings. */
+static bool is_answered_by_owner(struct call *c, enum device_query_kind kind)
+{
+    char node[256];
+
+    if (!devices_find_owner(c->path[0].p, node, sizeof(node)) ||
+        !elsewhere_by_name(c, node, kind == QUERY_SHOW ? ELSEWHERE_WAIT_MS : DEVICE_WAIT_MS))
+        return false;
+    if (kind != QUERY_SHOW || c->response->status == 200)
+        return true;
+    buffer_clear(&c->response->body);
+    return false;
+}
+
+/* Each device gets the entry of the node that reads it. Takes over the list. */
+static json_t *with_owners_entries(struct call *c, json_t *own)
+{
+    json_t     *others = elsewhere_documents(c, NULL, NULL), *by_name = json_object(), *other, *device;
+    const char *name;
+    size_t      i, k;
+
+    json_array_foreach(own, i, device)
+        (void)json_object_set(by_name, json_text_at(device, "name"), device);
+    json_array_foreach(others, i, other) {
+        json_array_foreach(json_object_get(other, "document"), k, device) {
+            if (*json_text_at(device, "node") && strcmp(json_text_at(device, "state"), "unknown") != 0)
+                (void)json_object_set(by_name, json_text_at(device, "name"), device);
+        }
+    }
+    (void)json_array_clear(own);
+    json_object_foreach(by_name, name, device)
+        (void)json_array_append(own, device);
+    json_decref(by_name);
+    json_decref(others);
+    return own;
+}
 
 static void answer_query(struct call *c, struct device_query q)
 {
@@ -12,10 +51,12 @@ static void answer_query(struct call *c, struct device_query q)
     json_t       *answer = NULL;
     enum status   st;
 
+    if (q.kind != QUERY_LIST && is_answered_by_owner(c, q.kind))
+        return;
     q.device = q.kind == QUERY_LIST ? NULL : c->path[0].p;
     st = devices_query(&q, &answer, &why);
     if (st == ST_OK)
-        reply_json(c, 200, answer);
+        reply_json(c, 200, q.kind == QUERY_LIST ? with_owners_entries(c, answer) : answer);
     else
         reply_error(c, status_http(st),
                     st == ST_NOT_FOUND ? "NOT_FOUND"

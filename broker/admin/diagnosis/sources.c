@@ -26,7 +26,9 @@ static void judge_device(struct diagnosis *d, const json_t *device, const char *
         seen_ms = max_u64(seen_ms, (uint64_t)diagnosis_number(json_array_get(tags, i), "received"));
     d->is_source_device |= has_topic && strcmp(name, d->name) == 0;
     d->has_named_device |= strcmp(name, d->device) == 0;
-    if (!diagnosis_has(device, "state", "online"))
+    if (diagnosis_has(device, "state", "unknown"))
+        diagnosis_say(d, UNKNOWN, page, seen_ms, "%s has an unknown state: no node reports it now.", who);
+    else if (!diagnosis_has(device, "state", "online"))
         diagnosis_say(d, STOPS, page, seen_ms, "%s is %s%s%s", who, json_text_at(device, "state"), *why ? ": " : ".",
                       why);
     else if (diagnosis_number(device, "bad_tags") > 0)

@@ -77,12 +77,14 @@ static void read_actions(json_t *readings, const struct conf_value *by_type)
 }
 
 /* NULL if the request fails. */
-static json_t *get_list(const char *path)
+static json_t *get_list(const char *path, bool of_this_node)
 {
     struct buffer text = { 0 };
     json_t       *list = NULL;
 
-    if (admin_request(history.admin, "GET", path, NULL, &text) == 200)
+    if (admin_command_request(history.admin,
+                              &(struct command_request){ .method = "GET", .path = path, .here = of_this_node },
+                              &text) == 200)
         list = json_loadb(buffer_view(&text).p, buffer_len(&text), 0, NULL);
     buffer_fini(&text);
     return list;
@@ -90,7 +92,7 @@ static json_t *get_list(const char *path)
 
 static void read_devices(json_t *readings)
 {
-    json_t *devices = get_list("/devices"), *d;
+    json_t *devices = get_list("/devices", true), *d;
     size_t  i;
 
     json_array_foreach(devices, i, d)
@@ -100,7 +102,7 @@ static void read_devices(json_t *readings)
 
 static void read_links(json_t *readings)
 {
-    json_t *links = get_list("/federation/links"), *link;
+    json_t *links = get_list("/federation/links", false), *link;
     size_t  i;
 
     json_array_foreach(links, i, link) {

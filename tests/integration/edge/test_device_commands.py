@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from support.mqtt.mqtt_raw import disconnect, publish
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.ctl import ok, run
@@ -130,6 +131,19 @@ def test_a_write_without_an_answer_is_unknown_and_never_repeated(relay):
         scada = session(broker)
         assert [scada.send(command(name, "speed", 4))["result"] for name in ("a", "done", "b", "new")] == ["unknown", "ok", "unknown", "ok"]
         assert [request.count for request in relay.writes()] == [1, 2, 3, 4]    # of a single register, that is the value
+
+
+def test_a_resent_qos_2_command_is_executed_if_only_its_receipt_is_known(relay):
+    """A session can outlive the node that had the first copy. Here, another message leaves the unconfirmed receipt."""
+    with Broker(USERS + device(relay, "scada")) as broker:
+        scada, sender = session(broker), login(broker, "sender", version=4, clean=False)
+        sender.send_bytes(publish("other", b"", 2, 7) + disconnect())
+        eventually(lambda: not sender.is_open())
+        sender = login(broker, "sender", version=4, clean=False)
+        sender.send_bytes(2 * publish(CMD, command("a", "speed", 1), 2, 7, dup=True))
+        assert scada.watcher.next(ANSWERS) == {"id": "a", "result": "ok"}
+        assert scada.send(command("b", "speed", 2)) == {"id": "b", "result": "ok"}
+        assert [request.count for request in relay.writes()] == [1, 2]
 
 
 def test_a_command_that_a_backup_lacks_is_not_executed_again(relay, tmp_path):

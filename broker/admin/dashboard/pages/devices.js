@@ -8,7 +8,7 @@ import { mergeDevice, putTags, showEditDevice, showNewDevice } from "./new-devic
 const EVERY_MS = 1000;
 const SHOWN_TAGS = 200;
 const LIVE_NODES = 50;
-const KINDS = { online: "good", connecting: "warn", offline: "bad", good: "good", uncertain: "warn", bad: "bad" };
+const KINDS = { online: "good", connecting: "warn", offline: "bad", unknown: "warn", good: "good", uncertain: "warn", bad: "bad" };
 const RESERVED = ["state", "alarm", "cmd", "cmd_resp", "data"];
 const FACT_TITLES = { certificate_end_client: "Client certificate expires", certificate_end_server: "Server certificate expires", clock_offset_ms: "Clock offset (ms)" };
 const COLUMNS = ["address", "type", "unit", "description", "sub_device"];
@@ -31,12 +31,13 @@ function deviceTable(devices) {
     return card("Devices", table([
         ["Device", (d) => h("a", { href: `#${pathOf(d.name)}` }, d.name)],
         ["State", (d) => [judged(d.state, d.reason), d.problem && d.driver && [" ", pill("wrong setting", "warn")]]],
+        ...devices.some((d) => d.node) ? [["Node", (d) => d.node]] : [],
         ["Driver", (d) => d.driver],
         ["Endpoint", (d) => d.endpoint],
         ["Tags", (d) => number(d.tag_count), "number"],
-        ["Bad tags", (d) => d.bad_tags ? pill(number(d.bad_tags), "warn") : "0", "number"],
+        ["Bad tags", (d) => d.bad_tags ? pill(number(d.bad_tags), "warn") : number(d.bad_tags), "number"],
         ["Missed periods", (d) => number(d.missed_periods), "number"],
-    ], [...devices].sort((a, b) => (a.state === "online") - (b.state === "online")), "No device is configured. Only a single broker reads devices; a cluster reads none."));
+    ], [...devices].sort((a, b) => (a.state === "online") - (b.state === "online")), "No device is configured."));
 }
 
 const base64Of = (file) => new Promise((resolve, reject) => {
@@ -229,7 +230,7 @@ function factsCard(place, device) {
     return card("", facts([
         ["State", judged(device.state, device.reason)], ["Since", device.since_ms ? when(device.since_ms) : null], ["Cause", device.detail || null],
         ["Wrong setting", device.problem ?? null],
-        ["Driver", device.driver], ["Endpoint", device.endpoint], ["Topic", device.topic],
+        ["Node", device.node ?? null], ["Driver", device.driver], ["Endpoint", device.endpoint], ["Topic", device.topic],
         ["Gaps", number(device.gaps)], ["Missed periods", number(device.missed_periods)], ["Refused messages", number(device.refused)],
         ...Object.entries(device.facts).map(([name, value]) =>
             [FACT_TITLES[name] ?? labelOf(name), name.startsWith("certificate_end") ? when(value) : shownFact(value)]),

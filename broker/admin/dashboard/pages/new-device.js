@@ -1,6 +1,6 @@
 // new-device.js - the form that adds a PLC or an instrument to the section `devices`, or changes one.
-import { api, get, severalNodes } from "../api.js";
-import { crumbs, goTo, h } from "../dom.js";
+import { api, get } from "../api.js";
+import { crumbs, goTo } from "../dom.js";
 import { NAME_FIELD, formByChoice, schemaForm } from "../form.js";
 
 const text = (title, description, isRequired = false) => ({ type: "string", "x-kind": "string", title, description, "x-required": isRequired });
@@ -88,11 +88,7 @@ export async function showEditDevice(place, name) {
         reload: () => readDevice(name), save: (settings) => replaceDevice(name, settings), done: () => goTo(`devices/${encodeURIComponent(name)}`) }));
 }
 
-export async function showNewDevice(place) {
-    if ((await severalNodes()).length > 0) {
-        place.append(h("p", {}, "A cluster reads no devices. Add the device on a gateway that has a link to this cluster."));
-        return;
-    }
+export function showNewDevice(place) {
     place.append(crumbs("devices", "Devices", "New device"), formByChoice("Driver", Object.entries(DRIVERS).map(([driver, { title }]) => [driver, title]), (driver) => {
         const schema = schemaOf(DRIVERS[driver]);
 

@@ -59,8 +59,8 @@ async function devices(now, peers) {
 
     return [...atSites(peers.sites), { key: "clients", name: "MQTT clients", kind: clients ? "good" : "soft", state: `${number(clients)} connected`, rate, page: "clients",
         history: hasOnlyClients ? brokerHistory("received") : partHistory("packets", "received") },
-        ...listed.map((d) => ({ key: `device/${d.name}`, name: d.name, kind: d.state === "online" ? "good" : "bad", state: d.state,
-            rate: growthOf(`device/${d.name}`, d.readings), counts: "readings", page: `devices/${encodeURIComponent(d.name)}`, history: partHistory("devices", d.name) }))];
+        ...listed.map((d) => ({ key: `device/${d.name}`, name: d.name, kind: { online: "good", unknown: "warn" }[d.state] ?? "bad", state: d.state,
+            rate: d.state === "unknown" ? undefined : growthOf(`device/${d.node}/${d.name}`, d.readings), counts: "readings", page: `devices/${encodeURIComponent(d.name)}`, history: partHistory("devices", d.name) }))];
 }
 
 async function broker(now) {
