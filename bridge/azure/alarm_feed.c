@@ -43,8 +43,8 @@ static struct {
     /* The following are the tick's; while AT_WORKER, the worker reads `changes`. */
     json_t         *incidents;       /* { action: { ID: activated_at if this process has queued the trigger, else false } } */
     json_t         *changes;         /* [[action, record, ID]] */
-    json_t         *waits;           /* { action: what incidents_wanted() keeps } */
-    json_t         *peer_names;      /* incidents_names() of the other nodes, by their last answers */
+    struct name_map waits;           /* of incidents_wanted() */
+    struct name_map peer_names;      /* incidents_add_names() of the other nodes, by their last answers */
     bool            needs_peers;
     uint64_t        next_ask_ms;
     char           *path;
@@ -128,13 +128,19 @@ static json_t *active_alarms(void)
 /* Thread: links. */
 static void answer_peer(void *broker, uint64_t from, uint64_t number, struct view question)
 {
-    json_t *active = active_alarms(), *names = incidents_names(active, clock_unix_ms() / 1000);
-    char   *text = json_dumps(names, JSON_COMPACT);
+    json_t         *active = active_alarms(), *answer = json_object();
+    struct name_map names = { 0 };
+    char           *text;
 
     (void)question;
+    incidents_add_names(active, clock_unix_ms() / 1000, &names);
+    NAME_MAP_FOREACH(e, &names)
+        (void)json_object_set_new(answer, e->name, json_true());
+    text = json_dumps(answer, JSON_COMPACT);
     node_answer(((struct broker *)broker)->record_asks, from, number, view_of(text ? text : ""));
     free(text);
-    json_decref(names);
+    name_map_clear(&names);
+    json_decref(answer);
     json_decref(active);
 }
 
@@ -163,13 +169,14 @@ static bool ask_peers(struct broker *b)
     membership_each(b->state->membership, add_peer, &q);
     if (q.count > 0)
         node_ask(b->record_asks, q.items, q.count, ASK_TIMEOUT_MS);
-    (void)json_object_clear(feed.peer_names);
+    name_map_clear(&feed.peer_names);
     for (size_t i = 0; i < q.count; i++) {
         struct view answer = buffer_view(&q.items[i].answer);
         json_t     *names = answer.len > 0 ? json_loadb(answer.p, answer.len, 0, NULL) : NULL;
 
         have_answered &= q.items[i].answered || q.items[i].gone;
-        (void)json_object_update(feed.peer_names, names);
+        for (void *member = json_object_iter(names); member; member = json_object_iter_next(names, member))
+            (void)name_map_put(&feed.peer_names, view_of(json_object_iter_key(member)));
         json_decref(names);
         buffer_fini(&q.items[i].answer);
     }
@@ -260,7 +267,7 @@ static bool is_further_loss(struct comparison *c, const char *id, const json_t *
     if (state || !incident_is_shared(id))
         return false;
     c->knows_peers = ask_peers(sinks_broker());
-    return incidents_is_further_loss(trigger, feed.peer_names);
+    return incidents_is_further_loss(trigger, &feed.peer_names);
 }
 
 /* `state` is the incident's value in feed.incidents, or NULL. */
@@ -282,7 +289,7 @@ static void resolve_if_over(struct comparison *c, struct sink *sink, const char 
 
     if (may_come_back || has_older_replicated_records(sink))
         return;
-    if (asks_peers && (!c->knows_peers || json_object_get(feed.peer_names, incident_name(id))))
+    if (asks_peers && (!c->knows_peers || name_map_find(&feed.peer_names, view_of(incident_name(id)))))
         c->needs_peers = true;
     else
         add_change(sink, id, NULL);
@@ -298,10 +305,9 @@ static void compare_action(void *comparison, struct sink *sink, const struct con
         return;
     if (!c->input.alarms)
         c->input.alarms = active_alarms();
-    if (!json_object_get(feed.waits, sink->id))
-        (void)json_object_set_new(feed.waits, sink->id, json_object());
+    c->input.action = sink->id;
     c->input.patterns = patterns;
-    wanted = incidents_wanted(&c->input, json_object_get(feed.waits, sink->id));
+    wanted = incidents_wanted(&c->input, &feed.waits);
     json_object_foreach(wanted, id, value) {
         if (json_is_null(value))
             c->needs_peers = true;
@@ -319,14 +325,14 @@ static void compare_action(void *comparison, struct sink *sink, const struct con
 static void compare_actions(struct broker *b)
 {
     struct conf      *conf = broker_conf(b);
-    struct comparison c = { .input = { .peer_names = feed.peer_names,
+    struct comparison c = { .input = { .peer_names = &feed.peer_names,
                                        .actions = conf->actions,
                                        .is_shared = b->record_asks != NULL,
                                        .now_ms = clock_monotonic_ms(),
                                        .unix_s = clock_unix_ms() / 1000 } };
 
     if (!feed.needs_peers || !c.input.is_shared) {
-        (void)json_object_clear(feed.peer_names);
+        name_map_clear(&feed.peer_names);
     } else if (c.input.now_ms >= feed.next_ask_ms) {
         c.knows_peers = ask_peers(b);
         feed.next_ask_ms = c.input.now_ms + ASK_EVERY_MS;
@@ -424,8 +430,6 @@ void alarm_feed_start(struct broker *b)
     load_incidents();
     feed.started_ms = clock_monotonic_ms();
     feed.changes = json_array();
-    feed.waits = json_object();
-    feed.peer_names = json_object();
     intake_set_alarms_server(answer_peer);
     hook_add_worker_started(on_worker_started);
     hook_add_worker_stopped(on_worker_stopped);
@@ -436,9 +440,9 @@ void alarm_feed_stop(void)
 {
     json_decref(feed.incidents);
     json_decref(feed.changes);
-    json_decref(feed.waits);
-    json_decref(feed.peer_names);
+    name_map_clear(&feed.waits);
+    name_map_clear(&feed.peer_names);
     free(feed.path);
-    feed.incidents = feed.changes = feed.waits = feed.peer_names = NULL;
+    feed.incidents = feed.changes = NULL;
     feed.path = NULL;
 }

@@ -126,64 +126,59 @@ static json_t *new_trigger(const json_t *alarms, const char *name, bool wants_di
     return record;
 }
 
-/* Returns { messages_lost/RECEIVER: true } for a record of that alarm, which may be NULL. */
-static json_t *new_receiver_names(const json_t *record)
+/* Adds messages_lost/RECEIVER for a record of that alarm, which may be NULL. */
+static void add_receiver_names(const json_t *record, struct name_map *names)
 {
     const json_t *losses = json_object_get(json_object_get(record, "details"), "losses");
-    json_t       *names = json_object();
+    char          name[ALARM_NAME_MAX];
 
     for (size_t i = 0; i < json_array_size(losses); i++) {
-        json_t *name = json_sprintf(MESSAGE_LOSS_ALARM "/%s", json_text_at(json_array_get(losses, i), "receiver"));
-
-        (void)json_object_set_new(names, json_string_value(name), json_true());
-        json_decref(name);
+        (void)snprintf(name, sizeof(name), MESSAGE_LOSS_ALARM "/%s",
+                       json_text_at(json_array_get(losses, i), "receiver"));
+        (void)name_map_put(names, view_of(name));
     }
-    return names;
 }
 
-bool incidents_is_further_loss(const json_t *record, const json_t *peer_names)
+bool incidents_is_further_loss(const json_t *record, const struct name_map *peer_names)
 {
-    bool        has_new_receiver = false;
-    json_t     *names, *unused;
-    const char *name;
+    bool            has_new_receiver = false;
+    struct name_map names = { 0 };
 
-    if (!json_object_get(peer_names, MESSAGE_LOSS_ALARM) ||
+    if (!name_map_find(peer_names, VIEW(MESSAGE_LOSS_ALARM)) ||
         json_object_get(json_object_get(record, "details"), "taken_over"))
         return false;
-    names = new_receiver_names(record);
-    json_object_foreach(names, name, unused)
-        has_new_receiver |= !json_object_get(peer_names, name);
-    json_decref(names);
+    add_receiver_names(record, &names);
+    NAME_MAP_FOREACH(receiver, &names)
+        has_new_receiver |= !name_map_find(peer_names, view_of(receiver->name));
+    name_map_clear(&names);
     return has_new_receiver;
 }
 
-json_t *incidents_names(json_t *alarms, uint64_t unix_s)
+void incidents_add_names(json_t *alarms, uint64_t unix_s, struct name_map *names)
 {
-    json_t     *names = new_receiver_names(json_object_get(alarms, MESSAGE_LOSS_ALARM)), *record;
+    json_t     *record;
     const char *name;
 
+    add_receiver_names(json_object_get(alarms, MESSAGE_LOSS_ALARM), names);
     json_object_foreach(alarms, name, record) {
         json_t *trigger = new_trigger(alarms, name, true, unix_s);
 
-        (void)json_object_set_new(names, name, json_true());
-        (void)json_object_set_new(names, json_text_at(trigger, "name"), json_true());
+        (void)name_map_put(names, view_of(name));
+        (void)name_map_put(names, json_view_at(trigger, "name"));
         json_decref(trigger);
     }
-    return names;
 }
 
 /* ---- consequences ---- */
 
 /* A cause counts only if it pages through this action. */
-static bool has_cause(const struct incident_input *in, json_t *names, struct view site, const char *causes)
+static bool has_cause(const struct incident_input *in, const struct name_map *names, struct view site,
+                      const char *causes)
 {
-    const char *name;
-    json_t     *unused;
+    NAME_MAP_FOREACH(e, names) {
+        struct alarm_name n = split_name(e->name);
 
-    json_object_foreach(names, name, unused) {
-        struct alarm_name n = split_name(name);
-
-        if (is_listed(causes, n.kind) && view_eq(n.site, site) && is_wanted(in->patterns, name))
+        if (is_listed(causes, n.kind) && view_eq(n.site, site) && is_wanted(in->patterns, e->name))
             return true;
     }
     return false;
@@ -228,37 +223,36 @@ static const struct consequence *find_consequence(struct view kind)
     return NULL;
 }
 
-/* `waits` has the time until which each consequence opens no incident. */
-static bool has_to_wait(const struct incident_input *in, json_t *own_names, const char *name, json_t *waits)
+/* `waits` has, by "ACTION ALARM", the time until which each consequence opens no incident. */
+static bool has_to_wait(const struct incident_input *in, const struct name_map *own_names, const char *name,
+                        struct name_map *waits)
 {
     struct alarm_name         n = split_name(name);
     const struct consequence *c = find_consequence(n.kind);
-    uint64_t                  until_ms;
+    char                      key[2 * ALARM_NAME_MAX];
 
     if (!c)
         return false;
+    (void)snprintf(key, sizeof(key), "%s %s", in->action, name);
     if (has_cause(in, own_names, n.site, c->causes) || has_cause(in, in->peer_names, n.site, c->causes) ||
         has_dead_target(in, n))
-        until_ms = in->now_ms + c->outlasts_ms;
-    else if (json_object_get(waits, name))
-        until_ms = (uint64_t)json_integer_value(json_object_get(waits, name));
-    else
-        until_ms = in->now_ms + c->precedes_ms;
-    (void)json_object_set_new(waits, name, json_integer((json_int_t)until_ms));
-    return in->now_ms < until_ms;
+        name_map_put(waits, view_of(key))->value = in->now_ms + c->outlasts_ms;
+    else if (!name_map_find(waits, view_of(key)))
+        name_map_put(waits, view_of(key))->value = in->now_ms + c->precedes_ms;
+    return in->now_ms < name_map_get(waits, view_of(key));
 }
 
-json_t *incidents_wanted(const struct incident_input *in, json_t *waits)
+json_t *incidents_wanted(const struct incident_input *in, struct name_map *waits)
 {
-    json_t     *wanted = json_object(), *own_names = incidents_names(in->alarms, in->unix_s), *value;
-    bool        wants_disk_reserve = in->is_shared && is_wanted(in->patterns, "disk_reserve");
-    const char *name;
-    void       *next;
+    json_t         *wanted = json_object(), *value;
+    struct name_map own_names = { 0 };
+    bool            wants_disk_reserve = in->is_shared && is_wanted(in->patterns, "disk_reserve");
+    const char     *name;
 
-    json_object_foreach_safe(waits, next, name, value)
-    {
-        if (!json_object_get(in->alarms, name))
-            (void)json_object_del(waits, name);
+    incidents_add_names(in->alarms, in->unix_s, &own_names);
+    NAME_MAP_FOREACH(wait, waits) {
+        if (!json_object_get(in->alarms, strchr(wait->name, ' ') + 1))
+            name_map_remove(waits, wait);
     }
     json_object_foreach(in->alarms, name, value) {
         json_t           *trigger = new_trigger(in->alarms, name, wants_disk_reserve, in->unix_s);
@@ -271,10 +265,10 @@ json_t *incidents_wanted(const struct incident_input *in, json_t *waits)
         /* The node whose disk is full has the better message. */
         if (is_wanted(in->patterns, name) && !(is_renamed && json_object_get(in->alarms, incident)))
             (void)json_object_set(wanted, json_string_value(id),
-                                  !is_renamed && has_to_wait(in, own_names, name, waits) ? json_null() : trigger);
+                                  !is_renamed && has_to_wait(in, &own_names, name, waits) ? json_null() : trigger);
         json_decref(id);
         json_decref(trigger);
     }
-    json_decref(own_names);
+    name_map_clear(&own_names);
     return wanted;
 }

@@ -10,13 +10,14 @@
  */
 #include <jansson.h>
 
-#include "broker/lib/base/base.h"
+#include "broker/lib/base/name_map.h"
 
 struct conf_value;
 
 struct incident_input {
     json_t                  *alarms;        /* { name: record } of this node's active alarms */
-    json_t                  *peer_names;    /* incidents_names() of the other nodes; NULL: none */
+    const struct name_map   *peer_names;    /* incidents_add_names() of the other nodes */
+    const char              *action;        /* its ID */
     const struct conf_value *patterns;      /* the action's setting `alarms`; NULL: all */
     const struct conf_value *actions;       /* the settings of all actions */
     bool                     is_shared;     /* the nodes of this cluster can share incidents */
@@ -25,12 +26,12 @@ struct incident_input {
 };
 
 /* Returns { ID: record that triggers it }. The record of a consequence that has to wait is JSON's null.
- * `waits` is an object that the caller keeps for each action from one call to the next. */
-MUST_USE json_t *incidents_wanted(const struct incident_input *in, json_t *waits);
-/* Returns { name: true } for these alarms, for the incidents that they can open, and for messages_lost/RECEIVER. */
-MUST_USE json_t *incidents_names(json_t *alarms, uint64_t unix_s);
+ * `waits` is a map that the caller keeps for all actions from one call to the next. */
+MUST_USE json_t *incidents_wanted(const struct incident_input *in, struct name_map *waits);
+/* Adds the names of these alarms, of the incidents that they can open, and messages_lost/RECEIVER. */
+void incidents_add_names(json_t *alarms, uint64_t unix_s, struct name_map *names);
 /* `record` is this node's new messages_lost. True: other nodes have that alarm too, but not for all of its receivers. */
-bool incidents_is_further_loss(const json_t *record, const json_t *peer_names);
+bool incidents_is_further_loss(const json_t *record, const struct name_map *peer_names);
 /* The alarm `name` is about an action, and another of the `alarms` says that its target is down. */
 bool incidents_follows_dead_target(json_t *alarms, const struct conf_value *actions, const char *name);
 

@@ -32,22 +32,33 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/name_map.h"
 #include "broker/lib/base/shutdown.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/store/node_state.h"
 #include "cluster/tables/tables.h"
 
 #define ROW_PREFIX "rebalance\0"
-enum { LEADERS_S = 15, DRAIN_S = 600, DRAIN_LOOK_MS = 25 };
+enum { EVICT_RATE = 500, LEADERS_S = 15, DRAIN_S = 600, DRAIN_LOOK_MS = 25 };
 
 enum state { DISABLED, WAITING, EVICTING, PROHIBITING };
 
 static const char *const state_names[] = { "disabled", "waiting_health_check", "evicting_conns", "prohibiting" };
 
+/* The options are those of rebalance.h. */
+struct order {
+    struct node     link;
+    char           *node, *coordinator, *redirect_to;
+    struct name_map balanced_nodes; /* empty: all */
+    bool            is_evacuation;
+    json_int_t      initial_connected, conn_evict_rate, sess_evict_rate, wait_health_check_s, abs_conn_threshold;
+    double          rel_conn_threshold;
+};
+
 static struct {
     pthread_mutex_t lock;
-    json_t         *orders;         /* by node; under the lock, as the next */
-    json_t         *drain;          /* this node's own, which goes before a stored one; NULL: none */
+    struct list     orders;         /* the stored ones; under the lock, as the next */
+    struct order   *drain;          /* this node's own, which goes before a stored one; NULL: none */
     struct auto_order automatic;    /* only while the state is DISABLED */
     enum state      state;          /* of this node */
     uint64_t        since_ms;       /* it follows its order */
@@ -56,7 +67,7 @@ static struct {
     atomic_bool     refuses;        /* who comes */
     atomic_int      may_go;         /* clients, in this second */
     _Atomic uint64_t spared_from_ms;    /* UTC: clients that have connected since then stay */
-} rebalance = { .lock = PTHREAD_MUTEX_INITIALIZER };
+} rebalance = { .lock = PTHREAD_MUTEX_INITIALIZER, .orders = LIST_INIT(rebalance.orders) };
 
 /* ---- orders ---- */
 
@@ -67,9 +78,9 @@ static struct view row_key(const char *node, struct buffer *room)
     return buffer_view(room);
 }
 
-static bool is_evacuation(const json_t *order)
+static bool is_evacuation(const struct order *order)
 {
-    return json_is_true(json_object_get(order, "evacuation"));
+    return order && order->is_evacuation;
 }
 
 /* Options are as an operator wrote them. */
@@ -81,8 +92,59 @@ static json_int_t number_of(const json_t *order, const char *key, json_int_t oth
     return json_is_number(v) && n >= 0 && n <= INT32_MAX ? (json_int_t)n : otherwise;
 }
 
+/* Takes over the row, which may be NULL. */
+static struct order *order_new(struct view node, json_t *row)
+{
+    const json_t *relative = json_object_get(row, "rel_conn_threshold"), *names = json_object_get(row, "nodes");
+    struct order *order;
+
+    if (!row)
+        return NULL;
+    order = mem_alloc(sizeof(*order));
+    *order = (struct order){ .node = mem_strndup(node),
+                             .coordinator = mem_strndup(json_view_at(row, "coordinator")),
+                             .redirect_to = mem_strndup(json_view_at(row, "redirect_to")),
+                             .is_evacuation = json_is_true(json_object_get(row, "evacuation")),
+                             .initial_connected = number_of(row, "initial_connected", 0),
+                             .conn_evict_rate = number_of(row, "conn_evict_rate", EVICT_RATE),
+                             .sess_evict_rate = number_of(row, "sess_evict_rate", EVICT_RATE),
+                             .wait_health_check_s = number_of(row, "wait_health_check", 60),
+                             .abs_conn_threshold = number_of(row, "abs_conn_threshold", 1000),
+                             .rel_conn_threshold = relative ? json_number_value(relative) : 1.1 };
+    node_init(&order->link);
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+
+        (void)name_map_put(&order->balanced_nodes, view_of(name ? name : ""));
+    }
+    json_decref(row);
+    return order;
+}
+
+static void order_free(struct order *order)
+{
+    if (!order)
+        return;
+    list_remove(&order->link);
+    name_map_clear(&order->balanced_nodes);
+    free(order->node);
+    free(order->coordinator);
+    free(order->redirect_to);
+    free(order);
+}
+
+/* Under the lock. NULL: none. */
+static struct order *stored_order_of(struct view node)
+{
+    LIST_FOREACH(n, &rebalance.orders) {
+        if (view_eq_str(node, NODE_OWNER(n, struct order, link)->node))
+            return NODE_OWNER(n, struct order, link);
+    }
+    return NULL;
+}
+
 /* The order of this node has changed, or is known since its start. Under the lock. */
-static void follow(const json_t *order)
+static void follow(const struct order *order)
 {
     (void)auto_order_end(&rebalance.automatic);
     atomic_store(&rebalance.spared_from_ms, UINT64_MAX);
@@ -91,7 +153,7 @@ static void follow(const json_t *order)
     atomic_store(&rebalance.evacuates, is_evacuation(order));
     atomic_store(&rebalance.refuses, false);
     atomic_store(&rebalance.may_go, 0);
-    redirect_set(json_text_at(order, "redirect_to"));
+    redirect_set(order ? order->redirect_to : "");
     log_info(NULL, "rebalance_%s process=%s", order ? "started" : "stopped",
              is_evacuation(order) ? "evacuation" : "rebalance");
 }
@@ -99,7 +161,7 @@ static void follow(const json_t *order)
 /* Under the lock. */
 static bool is_drained(struct view node)
 {
-    return rebalance.drain && view_eq_str(node, json_text_at(rebalance.drain, "coordinator"));
+    return rebalance.drain && view_eq_str(node, rebalance.drain->node);
 }
 
 static void accept_invitation(struct broker *b, struct view value)
@@ -113,7 +175,7 @@ static void accept_invitation(struct broker *b, struct view value)
 static void on_row(void *arg, struct view key, const struct view *value)
 {
     struct broker *b = arg;
-    json_t        *order;
+    struct order  *order;
     struct view    node;
 
     if (value && view_eq(key, VIEW(AUTO_INVITATION_KEY)))
@@ -121,41 +183,31 @@ static void on_row(void *arg, struct view key, const struct view *value)
     if (!view_starts_with(key, (struct view){ ROW_PREFIX, sizeof(ROW_PREFIX) - 1 }))
         return;
     node = view_skip(key, sizeof(ROW_PREFIX) - 1);
-    order = value ? json_loadb(value->p, value->len, 0, NULL) : NULL;
+    order = order_new(node, value ? json_loadb(value->p, value->len, 0, NULL) : NULL);
     (void)pthread_mutex_lock(&rebalance.lock);
     broker_drain_node(b, node, is_evacuation(order) || is_drained(node));
     if (view_eq_str(node, b->node_name) && !rebalance.drain)
         follow(order);
+    order_free(stored_order_of(node));
     if (order)
-        (void)json_object_setn_new(rebalance.orders, node.p, node.len, order);
-    else
-        (void)json_object_deln(rebalance.orders, node.p, node.len);
+        list_push_back(&rebalance.orders, &order->link);
     (void)pthread_mutex_unlock(&rebalance.lock);
 }
 
-/* A reference; NULL: none. */
-static json_t *order_of(const char *node)
+/* Under the lock. NULL: none, or an automatic one. */
+static const struct order *order_of(const char *node)
 {
-    json_t *order;
-
-    (void)pthread_mutex_lock(&rebalance.lock);
-    order = json_deep_copy(is_drained(view_of(node)) ? rebalance.drain : json_object_get(rebalance.orders, node));
-    (void)pthread_mutex_unlock(&rebalance.lock);
-    return order;
+    return is_drained(view_of(node)) ? rebalance.drain : stored_order_of(view_of(node));
 }
 
-/* A reference; NULL: that is another node, or this one has no automatic order. */
-static json_t *automatic_order_of(const struct broker *b, const char *node)
+static bool has_order(const char *node)
 {
-    const struct auto_order *automatic = &rebalance.automatic;
-    json_t                  *order = NULL;
+    bool has;
 
     (void)pthread_mutex_lock(&rebalance.lock);
-    if (automatic->newcomer && strcmp(node, b->node_name) == 0)
-        order = json_pack("{s:s, s:I, s:I}", "coordinator", automatic->newcomer, "initial_connected",
-                          (json_int_t)automatic->initial_clients, "conn_evict_rate", (json_int_t)automatic->rate);
+    has = order_of(node) != NULL;
     (void)pthread_mutex_unlock(&rebalance.lock);
-    return order;
+    return has;
 }
 
 /* ---- asking for it ---- */
@@ -180,11 +232,10 @@ static json_t *node_of(struct broker *b, const char *name, size_t *running)
 
 static enum status keep_order(struct broker *b, const char *node, const json_t *order)
 {
-    struct buffer key;
+    struct buffer key = { 0 };
     char         *text = json_dumps(order, JSON_COMPACT);
     enum status   st;
 
-    buffer_init(&key);
     st = text ? tables_put_wait(b->state->tables, TABLES_FEATURES, row_key(node, &key), view_of(text)) : ST_INVALID;
     buffer_fini(&key);
     free(text);
@@ -195,9 +246,8 @@ enum status rebalance_start(struct broker *b, const char *node, bool evacuation,
 {
     size_t      running;
     json_t     *there = node_of(b, node, &running);
-    json_t     *before = order_of(node);
     json_t     *order = options ? json_deep_copy(options) : json_object();
-    enum status st = !there ? ST_NOT_FOUND : before ? ST_EXISTS : ST_OK;
+    enum status st = !there ? ST_NOT_FOUND : has_order(node) ? ST_EXISTS : ST_OK;
 
     if (st == ST_OK && running < 2 && !json_text_at(order, "redirect_to")[0])
         st = ST_UNSUPPORTED;
@@ -208,7 +258,6 @@ enum status rebalance_start(struct broker *b, const char *node, bool evacuation,
         st = keep_order(b, node, order);
     }
     json_decref(there);
-    json_decref(before);
     json_decref(order);
     return st;
 }
@@ -223,8 +272,8 @@ static void begin_drain(struct broker *b, const json_t *options)
     (void)json_object_update_new(order, json_deep_copy(options));
     (void)pthread_mutex_lock(&rebalance.lock);
     if (!rebalance.drain) {
-        rebalance.drain = json_incref(order);
-        follow(order);
+        rebalance.drain = order_new(view_of(b->node_name), json_incref(order));
+        follow(rebalance.drain);
         broker_drain_node(b, view_of(b->node_name), true);
         departure_announce(b, true);
     }
@@ -235,15 +284,15 @@ static void begin_drain(struct broker *b, const json_t *options)
 /* False: this node is not `node`, or was not being drained. */
 static bool end_drain(struct broker *b, const char *node)
 {
-    const json_t *stored;
-    bool          was_drained;
+    const struct order *stored;
+    bool                was_drained;
 
     (void)pthread_mutex_lock(&rebalance.lock);
     was_drained = is_drained(view_of(node));
     if (was_drained) {
-        json_decref(rebalance.drain);
+        order_free(rebalance.drain);
         rebalance.drain = NULL;
-        stored = json_object_get(rebalance.orders, node);
+        stored = order_of(node);
         follow(stored);
         broker_drain_node(b, view_of(node), is_evacuation(stored));
         departure_announce(b, false);
@@ -290,14 +339,11 @@ static bool end_automatic_order(const struct broker *b, const char *node)
 enum status rebalance_stop(struct broker *b, const char *node)
 {
     bool          had_own_order = end_drain(b, node) || end_automatic_order(b, node);
-    json_t       *order = order_of(node);
-    struct buffer key;
+    struct buffer key = { 0 };
     enum status   st;
 
-    if (!order)
+    if (!has_order(node))
         return had_own_order ? ST_OK : ST_NOT_FOUND;
-    json_decref(order);
-    buffer_init(&key);
     st = tables_delete_wait(b->state->tables, TABLES_FEATURES, row_key(node, &key));
     buffer_fini(&key);
     return st;
@@ -310,143 +356,110 @@ bool rebalance_is_evacuating(void)
 
 /* ---- telling ---- */
 
-/* Of another node only its clients are known. */
-static const char *state_of(struct broker *b, const char *node, json_int_t clients, uint64_t *goal)
+/* Under the lock. Of another node only its clients are known. */
+static json_t *describe_order(const struct order *order, bool is_own, json_int_t clients)
 {
-    const char *name;
+    enum state state = clients > 0 ? EVICTING : PROHIBITING;
+    uint64_t   goal = 0;
 
-    (void)pthread_mutex_lock(&rebalance.lock);
-    name = state_names[rebalance.state];
-    *goal = rebalance.goal;
-    if (rebalance.automatic.newcomer) {
-        name = state_names[rebalance.automatic.is_paused ? WAITING : EVICTING];
-        *goal = rebalance.automatic.goal;
+    if (is_own && rebalance.automatic.newcomer) {
+        state = rebalance.automatic.is_paused ? WAITING : EVICTING;
+        goal = rebalance.automatic.goal;
+    } else if (is_own) {
+        state = rebalance.state;
+        goal = rebalance.goal;
     }
-    (void)pthread_mutex_unlock(&rebalance.lock);
-    if (strcmp(node, b->node_name) == 0)
-        return name;
-    *goal = 0;
-    return state_names[clients > 0 ? EVICTING : PROHIBITING];
+    return json_pack("{s:s, s:s, s:s, s:s, s:I, s:I, s:I, s:i, s:[], s:{s:I, s:I, s:i, s:i}}", "status", "enabled",
+                     "process", order->is_evacuation ? "evacuation" : "rebalance", "state", state_names[state],
+                     "coordinator_node", order->coordinator, "connection_eviction_rate", order->conn_evict_rate,
+                     "session_eviction_rate", order->sess_evict_rate, "connection_goal", (json_int_t)goal,
+                     "session_goal", 0, "session_recipients", "stats", "initial_connected", order->initial_connected,
+                     "current_connected", clients, "initial_sessions", 0, "current_sessions", 0);
 }
 
 json_t *rebalance_status(struct broker *b, const char *node)
 {
-    json_t    *automatic = automatic_order_of(b, node);
-    json_t    *order = automatic ? automatic : order_of(node);
     size_t     running;
     json_t    *there = node_of(b, node, &running);
     json_int_t clients = number_of(there, "clients", 0);
-    json_t    *status = json_pack("{s:s, s:s}", "node", node, "status", order ? "enabled" : "disabled");
-    uint64_t   goal;
+    json_t    *status = json_pack("{s:s, s:s}", "node", node, "status", "disabled");
+    bool       is_own = strcmp(node, b->node_name) == 0;
 
-    if (order) {
-        (void)json_object_set_new(status, "process", json_string(is_evacuation(order) ? "evacuation" : "rebalance"));
-        (void)json_object_set_new(status, "state", json_string(state_of(b, node, clients, &goal)));
-        (void)json_object_set(status, "coordinator_node", json_object_get(order, "coordinator"));
-        (void)json_object_set_new(status, "connection_eviction_rate",
-                                  json_integer(number_of(order, "conn_evict_rate", 500)));
-        (void)json_object_set_new(status, "session_eviction_rate",
-                                  json_integer(number_of(order, "sess_evict_rate", 500)));
-        (void)json_object_set_new(status, "connection_goal", json_integer((json_int_t)goal));
-        (void)json_object_set_new(status, "session_goal", json_integer(0));
-        (void)json_object_set_new(status, "session_recipients", json_array());
-        (void)json_object_set_new(status, "stats",
-                                  json_pack("{s:I, s:I, s:I, s:I}", "initial_connected",
-                                            number_of(order, "initial_connected", 0), "current_connected", clients,
-                                            "initial_sessions", (json_int_t)0, "current_sessions", (json_int_t)0));
-        if (strcmp(node, b->node_name) == 0)    /* what another has to hand over only that one knows */
-            (void)json_object_set_new(json_object_get(status, "stats"), "queued_records",
-                                      json_integer((json_int_t)node_state_queued(b->state)));
+    (void)pthread_mutex_lock(&rebalance.lock);
+    if (is_own && rebalance.automatic.newcomer) {
+        struct order automatic = { .coordinator = rebalance.automatic.newcomer,
+                                   .initial_connected = (json_int_t)rebalance.automatic.initial_clients,
+                                   .conn_evict_rate = (json_int_t)rebalance.automatic.rate,
+                                   .sess_evict_rate = EVICT_RATE };
+
+        (void)json_object_update_new(status, describe_order(&automatic, true, clients));
+    } else if (order_of(node)) {
+        (void)json_object_update_new(status, describe_order(order_of(node), is_own, clients));
     }
-    if (strcmp(node, b->node_name) == 0 && auto_invitation_failures() > 0)
+    (void)pthread_mutex_unlock(&rebalance.lock);
+    if (is_own && json_object_get(status, "stats"))    /* what another has to hand over only that one knows */
+        (void)json_object_set_new(json_object_get(status, "stats"), "queued_records",
+                                  json_integer((json_int_t)node_state_queued(b->state)));
+    if (is_own && auto_invitation_failures() > 0)
         (void)json_object_set_new(status, "failed_invitations", json_integer((json_int_t)auto_invitation_failures()));
-    json_decref(order);
     json_decref(there);
     return status;
 }
 
 json_t *rebalance_global_status(struct broker *b)
 {
-    json_t     *evacuations = json_array();
-    json_t     *rebalances = json_array();
-    json_t     *automatic = automatic_order_of(b, b->node_name);
-    json_t     *orders;
-    const char *node;
-    json_t     *order;
+    json_t         *evacuations = json_array(), *rebalances = json_array();
+    struct name_map nodes = { 0 }; /* 1: it is evacuated */
 
     (void)pthread_mutex_lock(&rebalance.lock);
-    orders = json_deep_copy(rebalance.orders);
+    LIST_FOREACH(n, &rebalance.orders) {
+        const struct order *order = NODE_OWNER(n, struct order, link);
+
+        name_map_put(&nodes, view_of(order->node))->value = order->is_evacuation;
+    }
+    if (rebalance.automatic.newcomer)
+        (void)name_map_put(&nodes, view_of(b->node_name));
     (void)pthread_mutex_unlock(&rebalance.lock);
-    if (automatic)
-        (void)json_object_set_new(orders, b->node_name, automatic);
-    json_object_foreach(orders, node, order)
-        (void)json_array_append_new(is_evacuation(order) ? evacuations : rebalances, rebalance_status(b, node));
-    json_decref(orders);
+    NAME_MAP_FOREACH(node, &nodes)
+        (void)json_array_append_new(node->value ? evacuations : rebalances, rebalance_status(b, node->name));
+    name_map_clear(&nodes);
     return json_pack("{s:o, s:[], s:o}", "evacuations", evacuations, "purges", "rebalances", rebalances);
 }
 
 /* ---- following it; thread: node_tick ---- */
 
-/* What the nodes that take part have on average, and those that have no more than that. */
-struct balance {
-    double average;
-    double of_others;
-};
-
-static bool takes_part(const json_t *order, const char *node)
+/* The average of the nodes that take part and have at most so many clients. */
+static double average_clients(const struct order *order, const json_t *nodes, double at_most)
 {
-    const json_t *nodes = json_object_get(order, "nodes");
+    double        sum = 0;
+    unsigned      count = 0;
     size_t        i;
-    const json_t *name;
+    const json_t *node;
 
-    json_array_foreach(nodes, i, name) {
-        if (json_is_string(name) && strcmp(json_string_value(name), node) == 0)
-            return true;
-    }
-    return json_array_size(nodes) == 0;
-}
-
-static struct balance balance_of(const json_t *order, const json_t *nodes)
-{
-    struct balance out = { 0, 0 };
-    unsigned       count = 0, others = 0;
-    size_t         i;
-    const json_t  *node;
-
-    json_array_foreach(nodes, i, node) {
-        if (!json_is_true(json_object_get(node, "running")) || !takes_part(order, json_text_at(node, "node")))
-            continue;
-        out.average += (double)number_of(node, "clients", 0);
-        count++;
-    }
-    out.average /= count ? count : 1;
     json_array_foreach(nodes, i, node) {
         double clients = (double)number_of(node, "clients", 0);
+        bool   is_named = name_map_count(&order->balanced_nodes) == 0 ||
+                        name_map_find(&order->balanced_nodes, json_view_at(node, "node"));
 
-        if (!json_is_true(json_object_get(node, "running")) || !takes_part(order, json_text_at(node, "node")) ||
-            clients > out.average)
-            continue;
-        out.of_others += clients;
-        others++;
+        if (is_named && json_is_true(json_object_get(node, "running")) && clients <= at_most) {
+            sum += clients;
+            count++;
+        }
     }
-    out.of_others /= others ? others : 1;
-    return out;
+    return sum / max_u32(count, 1);
 }
 
 /* How many may stay: none, or what EMQX's thresholds leave. */
-static uint64_t goal_of(const json_t *order, const json_t *nodes, uint64_t clients)
+static uint64_t goal_of(const struct order *order, const json_t *nodes, uint64_t clients)
 {
-    const json_t  *relative = json_object_get(order, "rel_conn_threshold");
-    struct balance b;
+    double average = average_clients(order, nodes, INT32_MAX), of_others = average_clients(order, nodes, average);
 
-    if (is_evacuation(order))
+    if (order->is_evacuation)
         return 0;
-    b = balance_of(order, nodes);
-    if ((double)clients <= b.average ||
-        (double)clients < b.of_others + (double)number_of(order, "abs_conn_threshold", 1000) ||
-        (double)clients < b.of_others * (relative ? json_number_value(relative) : 1.1))
+    if ((double)clients <= average || (double)clients < of_others + (double)order->abs_conn_threshold ||
+        (double)clients < of_others * order->rel_conn_threshold)
         return clients;
-    return (uint64_t)b.average;
+    return (uint64_t)average;
 }
 
 static bool leads_something(const char *node, const json_t *nodes)
@@ -462,11 +475,11 @@ static bool leads_something(const char *node, const json_t *nodes)
 }
 
 /* Under the lock. False: the nodes are balanced, and that was all. */
-static bool step(struct broker *b, const json_t *order, const json_t *nodes)
+static bool step(struct broker *b, const struct order *order, const json_t *nodes)
 {
     uint64_t clients = (uint64_t)metric_get(METRIC_LIVE_CONNECTIONS_COUNT);
     uint64_t past_s = (clock_monotonic_ms() - rebalance.since_ms) / 1000;
-    uint64_t wait_s = (uint64_t)number_of(order, "wait_health_check", 60);
+    uint64_t wait_s = (uint64_t)order->wait_health_check_s;
 
     if (rebalance.state == WAITING &&
         (past_s < wait_s || (is_evacuation(order) && past_s < wait_s + LEADERS_S && json_array_size(nodes) > 1 &&
@@ -475,8 +488,8 @@ static bool step(struct broker *b, const json_t *order, const json_t *nodes)
     rebalance.goal = goal_of(order, nodes, clients);
     rebalance.state = clients > rebalance.goal ? EVICTING : PROHIBITING;
     atomic_store(&rebalance.refuses, is_evacuation(order) || rebalance.state == EVICTING);
-    atomic_store(&rebalance.may_go, (int)min_u64((uint64_t)number_of(order, "conn_evict_rate", 500),
-                                                 clients - min_u64(clients, rebalance.goal)));
+    atomic_store(&rebalance.may_go,
+                 (int)min_u64((uint64_t)order->conn_evict_rate, clients - min_u64(clients, rebalance.goal)));
     return is_evacuation(order) || rebalance.state == EVICTING;
 }
 
@@ -487,9 +500,8 @@ static void on_removed(void *arg, enum status st, void *owner)
 
 static void end_order(struct broker *b)
 {
-    struct buffer key;
+    struct buffer key = { 0 };
 
-    buffer_init(&key);
     tables_delete(b->state->tables, TABLES_FEATURES, row_key(b->node_name, &key), &b->workers[0]->mailbox, on_removed,
                   NULL);
     buffer_fini(&key);
@@ -497,12 +509,14 @@ static void end_order(struct broker *b)
 
 static void step_automatic_order(struct broker *b)
 {
-    json_t      *order = automatic_order_of(b, b->node_name);
     json_t      *cluster;
     struct conf *conf;
-    bool         is_overloaded;
+    bool         is_ordered, is_overloaded;
 
-    if (!order)
+    (void)pthread_mutex_lock(&rebalance.lock);
+    is_ordered = rebalance.automatic.newcomer != NULL;
+    (void)pthread_mutex_unlock(&rebalance.lock);
+    if (!is_ordered)
         return;
     is_overloaded = auto_order_is_node_overloaded();
     cluster = inspect_nodes(b);
@@ -520,30 +534,26 @@ static void step_automatic_order(struct broker *b)
     (void)pthread_mutex_unlock(&rebalance.lock);
     conf_unref(conf);
     json_decref(cluster);
-    json_decref(order);
 }
 
 static void on_node_tick(struct broker *b)
 {
     bool    goes_on = true;
     json_t *nodes;
-    json_t *order;
 
     broker_tell_load(b);
     auto_invitation_tick(b, rebalance_is_evacuating());
     step_automatic_order(b);
-    order = order_of(b->node_name);
-    if (!order)
+    if (!has_order(b->node_name))
         return;
     nodes = inspect_nodes(b);
     (void)pthread_mutex_lock(&rebalance.lock);
-    if (rebalance.state != DISABLED)
-        goes_on = step(b, order, json_object_get(nodes, "data"));
+    if (order_of(b->node_name))
+        goes_on = step(b, order_of(b->node_name), json_object_get(nodes, "data"));
     (void)pthread_mutex_unlock(&rebalance.lock);
     if (!goes_on)
         end_order(b);
     json_decref(nodes);
-    json_decref(order);
 }
 
 /* ---- clients ---- */
@@ -592,7 +602,6 @@ static void on_store_ready(struct broker *b)
 void rebalancing_start(struct broker *b)
 {
     (void)b;
-    rebalance.orders = json_object();
     hook_add_store_ready(on_store_ready);
     hook_add_client_arriving(on_arriving);
     hook_add_worker_tick(on_worker_tick);
@@ -602,8 +611,9 @@ void rebalancing_start(struct broker *b)
 void rebalancing_stop(struct broker *b)
 {
     (void)b;
-    json_decref(rebalance.orders);
-    json_decref(rebalance.drain);
-    rebalance.orders = rebalance.drain = NULL;
+    LIST_FOREACH(n, &rebalance.orders)
+        order_free(NODE_OWNER(n, struct order, link));
+    order_free(rebalance.drain);
+    rebalance.drain = NULL;
     (void)auto_order_end(&rebalance.automatic);
 }

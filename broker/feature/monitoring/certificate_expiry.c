@@ -4,6 +4,7 @@
 #include <openssl/ssl.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "auth/client_info.h"
 #include "broker/core/broker.h"
@@ -14,7 +15,10 @@
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/asn1_time.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/key_ring.h"
+#include "broker/lib/base/mem.h"
+#include "broker/lib/base/name_map.h"
 #include "broker/lib/base/text/rfc3339.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
@@ -29,7 +33,7 @@ static struct {
     json_t  *certificates;
     uint64_t stamp; /* of their files */
     uint64_t look_ms, read_ms;
-    json_t  *raised; /* { alarm: enum validity } */
+    struct name_map raised; /* the enum validity of each alarm */
 } watch;
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -41,23 +45,47 @@ enum { CLIENTS_MAX = 1000, CLIENTS_NAMED_MAX = 20, CLIENT_KEPT_MS = 25 * CERTIFI
 
 #define CLIENTS_ALARM "certificate_expiry/clients"
 
+struct client {
+    uint64_t key_hash;
+    char    *client_id, *subject;
+    uint64_t expires_s, seen_ms;
+};
+
+struct clients {
+    struct client all[CLIENTS_MAX];
+    size_t        count;
+};
+
 static pthread_mutex_t clients_lock = PTHREAD_MUTEX_INITIALIZER;
-/* { subject: { clientid, subject, expires_at, seen_ms } }; NULL while no certificate has ended soon */
-static json_t *ending GUARDED_BY(clients_lock);
-/* The same by common name, for the clients that were refused because their certificate has expired. */
-static json_t *refused GUARDED_BY(clients_lock);
+static struct clients  ending GUARDED_BY(clients_lock);  /* by subject: their certificates end soon */
+static struct clients  refused GUARDED_BY(clients_lock); /* by common name: their certificates have expired */
+
+/* Removes the client with this key, and those that were last seen before `seen_ms`. */
+static void forget_clients(struct clients *clients, uint64_t key_hash, uint64_t seen_ms)
+{
+    size_t kept = 0;
+
+    for (struct client *c = clients->all; c < clients->all + clients->count; c++) {
+        if (c->key_hash != key_hash && c->seen_ms >= seen_ms) {
+            clients->all[kept++] = *c;
+        } else {
+            free(c->client_id);
+            free(c->subject);
+        }
+    }
+    clients->count = kept;
+}
 
 static void note_refused_client(struct view common_name, uint64_t end_ms)
 {
-    json_t *client = json_pack("{s:s, s:o*, s:I, s:I}", "clientid", "", "subject", json_sprintf("CN=%.*s", VIEW_ARG(common_name)),
-                               "expires_at", (json_int_t)(end_ms / 1000), "seen_ms", (json_int_t)clock_unix_ms());
+    char subject[600];
 
+    (void)snprintf(subject, sizeof(subject), "CN=%.*s", VIEW_ARG(common_name));
     (void)pthread_mutex_lock(&clients_lock);
-    refused = refused ? refused : json_object();
-    (void)json_object_deln(refused, common_name.p, common_name.len);
-    if (json_object_size(refused) < CLIENTS_MAX)
-        (void)json_object_setn_nocheck(refused, common_name.p, common_name.len, client);
-    json_decref(client);
+    forget_clients(&refused, hash_view(common_name), 0);
+    if (refused.count < CLIENTS_MAX)
+        refused.all[refused.count++] = (struct client){ hash_view(common_name), mem_strndup(VIEW("")),
+                                                        mem_strndup(view_of(subject)), end_ms / 1000, clock_unix_ms() };
     (void)pthread_mutex_unlock(&clients_lock);
 }
 
@@ -67,26 +95,21 @@ void certificate_expiry_note_client(struct connection *c)
     bool        has_one = ci && ci->proved.certificate == PROOF_TLS && c->transport.ops->tls;
     SSL        *ssl = has_one ? c->transport.ops->tls(&c->transport) : NULL;
     const X509 *cert = ssl ? SSL_get0_peer_certificate(ssl) : NULL;
-    uint64_t    now_ms, until_ms, life_ms;
-    struct view key;
+    uint64_t    now_ms, until_ms, life_ms, key_hash;
 
     if (!cert)
         return;
     now_ms = clock_unix_ms();
     until_ms = asn1_time_unix_ms(X509_get0_notAfter(cert));
     life_ms = until_ms - min_u64(asn1_time_unix_ms(X509_get0_notBefore(cert)), until_ms);
-    key = ci->tls->subject.len ? ci->tls->subject : ci->client_id;
+    key_hash = hash_view(ci->tls->subject.len ? ci->tls->subject : ci->client_id);
     (void)pthread_mutex_lock(&clients_lock);
-    (void)json_object_deln(ending, key.p, key.len);
-    (void)json_object_deln(refused, ci->tls->common_name.p, ci->tls->common_name.len);
+    forget_clients(&ending, key_hash, 0);
+    forget_clients(&refused, hash_view(ci->tls->common_name), 0);
     /* Devices with short-lived certificates renew them late. */
     if (!ci->is_site && until_ms <= now_ms + min_u64(c->worker->conf->sysmon.certificate_warning, life_ms / 4) &&
-        json_object_size(ending) < CLIENTS_MAX) {
-        ending = ending ? ending : json_object();
-        (void)json_object_setn_new_nocheck(ending, key.p, key.len,
-            json_pack("{s:o*, s:o*, s:I, s:I}", "clientid", json_stringn(ci->client_id.p, ci->client_id.len), "subject",
-                      json_stringn(key.p, ci->tls->subject.len), "expires_at", (json_int_t)(until_ms / 1000), "seen_ms", (json_int_t)now_ms));
-    }
+        ending.count < CLIENTS_MAX)
+        ending.all[ending.count++] = (struct client){ key_hash, mem_strndup(ci->client_id), mem_strndup(ci->tls->subject), until_ms / 1000, now_ms };
     (void)pthread_mutex_unlock(&clients_lock);
 }
 
@@ -96,38 +119,26 @@ static json_int_t end_of(const json_t *client)
 }
 
 /* `named` has the CLIENTS_NAMED_MAX that end first, in that order. */
-static void add_if_early(json_t *named, const json_t *client)
+static void add_if_early(json_t *named, const struct client *c)
 {
-    size_t  at = json_array_size(named);
-    json_t *shown;
+    size_t at = json_array_size(named);
 
-    while (at > 0 && end_of(json_array_get(named, at - 1)) > end_of(client))
+    while (at > 0 && end_of(json_array_get(named, at - 1)) > (json_int_t)c->expires_s)
         at--;
     if (at == CLIENTS_NAMED_MAX)
         return;
-    shown = json_deep_copy(client);
-    (void)json_object_del(shown, "seen_ms");
-    (void)json_array_insert_new(named, at, shown);
+    (void)json_array_insert_new(named, at, json_pack("{s:o*, s:o*, s:I}", "clientid", json_string(c->client_id), "subject",
+                                                     json_string(c->subject), "expires_at", (json_int_t)c->expires_s));
     (void)json_array_remove(named, CLIENTS_NAMED_MAX);
 }
 
 /* Forgets the clients that have stayed away, and returns how many remain. */
-static size_t name_recent_clients(json_t *clients, json_t *named)
+static size_t name_recent_clients(struct clients *clients, json_t *named)
 {
-    uint64_t    now_ms = clock_unix_ms();
-    json_t     *client;
-    const char *key;
-    void       *next;
-    size_t      key_len;
-
-    json_object_keylen_foreach_safe(clients, next, key, key_len, client)
-    {
-        if ((uint64_t)json_integer_value(json_object_get(client, "seen_ms")) + CLIENT_KEPT_MS < now_ms)
-            (void)json_object_deln(clients, key, key_len);
-        else
-            add_if_early(named, client);
-    }
-    return json_object_size(clients);
+    forget_clients(clients, 0, max_u64(clock_unix_ms(), CLIENT_KEPT_MS) - CLIENT_KEPT_MS);
+    for (size_t i = 0; i < clients->count; i++)
+        add_if_early(named, &clients->all[i]);
+    return clients->count;
 }
 
 static void review_clients(void)
@@ -137,8 +148,8 @@ static void review_clients(void)
     char    message[700];
 
     (void)pthread_mutex_lock(&clients_lock);
-    refused_count = name_recent_clients(refused, named);
-    count = name_recent_clients(ending, named);
+    refused_count = name_recent_clients(&refused, named);
+    count = name_recent_clients(&ending, named);
     (void)pthread_mutex_unlock(&clients_lock);
     if (count + refused_count == 0) {
         (void)alarm_deactivate(CLIENTS_ALARM);
@@ -180,7 +191,7 @@ static uint64_t stamp_of_files(const struct conf *conf)
 }
 
 /* tls_watch.c raises this alarm for a listener's own certificate, whose use is TYPE:NAME. */
-static void raise_problem_alarm(json_t *raised, const struct inventory_use *use)
+static void raise_problem_alarm(struct name_map *raised, const struct inventory_use *use)
 {
     bool is_listener = use->name[strcspn(use->name, ":.")] == ':' && !strchr(use->name, '/') &&
                        !view_starts_with(view_of(use->name), VIEW("bundle:"));
@@ -191,23 +202,21 @@ static void raise_problem_alarm(json_t *raised, const struct inventory_use *use)
     (void)snprintf(name, sizeof(name), "listener_certificate/%s", use->name);
     (void)snprintf(message, sizeof(message), "%.500s: %s", use->name, use->problem);
     alarm_update(name, json_pack("{s:s}", "certfile", json_text_at(use->row, "name")), message);
-    (void)json_object_set_new(raised, name, json_integer(use->validity));
+    name_map_put(raised, view_of(name))->value = use->validity;
 }
 
 static void raise_alarm(void *raised, const struct inventory_use *use)
 {
-    const json_t *before;
     bool          is_crl = strcmp(json_text_at(use->row, "kind"), "crl") == 0;
     const char   *what = is_crl ? "crl" : strcmp(json_text_at(use->row, "source"), "bundle") == 0 ? "bundle" : "certfile";
     char          name[600], message[1000];
+    const struct name_entry *before;
 
     raise_problem_alarm(raised, use);
     if (use->validity == VALIDITY_GOOD)
         return;
-    if (use->validity == VALIDITY_UNUSED)
-        (void)snprintf(name, sizeof(name), "crl_unused/%s", use->name);
-    else
-        (void)snprintf(name, sizeof(name), "certificate_expiry/%s", use->name);
+    (void)snprintf(name, sizeof(name), "%s/%s", use->validity == VALIDITY_UNUSED ? "crl_unused" : "certificate_expiry",
+                   use->name);
     if (use->validity == VALIDITY_UNUSED)
         (void)snprintf(message, sizeof(message), "the CRL %.500s %s", json_text_at(use->row, "name"), use->text);
     else if (is_crl)
@@ -218,26 +227,28 @@ static void raise_alarm(void *raised, const struct inventory_use *use)
     else
         (void)snprintf(message, sizeof(message), "the certificate %.300s of %.500s %s",
                        json_text_at(use->row, "subject"), use->name, use->text);
-    before = json_object_get(watch.raised, name);
-    if (before && json_integer_value(before) != use->validity) /* so that the expiry itself is announced */
+    before = name_map_find(&watch.raised, view_of(name));
+    if (before && before->value != use->validity) /* so that the expiry itself is announced */
         (void)alarm_deactivate(name);
     alarm_update(name, json_pack("{s:s, s:I}", what, json_text_at(use->row, "name"), "expires_at", (json_int_t)(use->until_ms / 1000)), message);
-    (void)json_object_set_new(raised, name, json_integer(use->validity));
+    name_map_put(raised, view_of(name))->value = use->validity;
 }
 
 static void review_alarms(const struct conf *conf)
 {
-    json_t     *rows = json_deep_copy(watch.certificates), *raised = json_object(), *validity;
-    const char *name;
+    json_t         *rows = json_deep_copy(watch.certificates);
+    struct name_map raised = { 0 };
 
     inventory_add_crls(conf, rows);
-    inventory_each_use(rows, clock_unix_ms(), conf->sysmon.certificate_warning, raise_alarm, raised);
-    json_object_foreach(watch.raised, name, validity) {
-        if (!json_object_get(raised, name))
-            (void)alarm_deactivate(name);
+    inventory_each_use(rows, clock_unix_ms(), conf->sysmon.certificate_warning, raise_alarm, &raised);
+    NAME_MAP_FOREACH(alarm, &watch.raised) {
+        if (!name_map_find(&raised, view_of(alarm->name)))
+            (void)alarm_deactivate(alarm->name);
     }
-    json_decref(watch.raised);
-    watch.raised = raised;
+    name_map_clear(&watch.raised);
+    NAME_MAP_FOREACH(alarm, &raised)
+        name_map_put(&watch.raised, view_of(alarm->name))->value = alarm->value;
+    name_map_clear(&raised);
     (void)pthread_mutex_lock(&lock);
     json_decref(copy);
     copy = rows;

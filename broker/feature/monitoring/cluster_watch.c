@@ -27,6 +27,7 @@
 #include "broker/feature/feature.h"
 #include "broker/inspect/inspect.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/name_map.h"
 #include "broker/store/node_state.h"
 
 enum {
@@ -48,20 +49,18 @@ enum {
 };
 
 static struct {
-    json_t    *seconds;              /* alarm: for how long it has been so */
-    json_int_t applied[BEHIND_S];    /* the furthest node's entries, in each of the last seconds */
-    unsigned   at;
-    bool       is_shortage_planned;  /* voters are missing only since an orderly stop */
+    struct name_map seconds;              /* alarm: for how long it has been so */
+    json_int_t      applied[BEHIND_S];    /* the furthest node's entries, in each of the last seconds */
+    unsigned        at;
+    bool            is_shortage_planned;  /* voters are missing only since an orderly stop */
 } seen;
 
 /* True: it has been so for `patience_s`, and the alarm is to be on. */
-static bool lasts(json_t *now, const char *alarm, bool wrong, json_int_t patience_s)
+static bool lasts(struct name_map *now, const char *alarm, bool wrong, unsigned patience_s)
 {
-    json_int_t seconds = wrong ? json_integer_value(json_object_get(seen.seconds, alarm)) + 1 : 0;
-
     if (wrong)
-        (void)json_object_set_new(now, alarm, json_integer(seconds));
-    return wrong && seconds >= patience_s;
+        (void)name_map_put(now, view_of(alarm));
+    return wrong && name_map_get(&seen.seconds, view_of(alarm)) + 1 >= patience_s;
 }
 
 static json_int_t number(const json_t *row, const char *key)
@@ -113,7 +112,7 @@ static struct cores count_cores(const json_t *rows, unsigned replicas)
     return cores;
 }
 
-static void watch_groups(json_t *now, const json_t *nodes, const struct cores *cores)
+static void watch_groups(struct name_map *now, const json_t *nodes, const struct cores *cores)
 {
     json_int_t  leaderless = number(nodes, "leaderless");
     json_int_t  short_of_voters = number(nodes, "short_of_voters") - leaderless;
@@ -135,7 +134,7 @@ static void watch_groups(json_t *now, const json_t *nodes, const struct cores *c
             (long long)short_of_voters);
 }
 
-static void watch_node(json_t *now, const json_t *row, json_int_t needed, const struct cores *cores)
+static void watch_node(struct name_map *now, const json_t *row, json_int_t needed, const struct cores *cores)
 {
     const char *node = json_string_value(json_object_get(row, "node"));
     bool        up = json_is_true(json_object_get(row, "running"));
@@ -186,7 +185,7 @@ static bool is_uneven(const json_t *rows, json_int_t *most)
 
 /* An average core applies replicas / cores of all messages. The replicas of a shard with a larger share have more to do than that,
  * however the other shards are placed. */
-static void watch_shard_load(json_t *now, const json_t *nodes, const struct cores *cores, unsigned replicas)
+static void watch_shard_load(struct name_map *now, const json_t *nodes, const struct cores *cores, unsigned replicas)
 {
     json_int_t percent = number(nodes, "busiest_shard_percent"), rate = number(nodes, "busiest_shard_rate");
     json_int_t shard = number(nodes, "busiest_shard");
@@ -214,7 +213,7 @@ static unsigned count_running_with_name(const json_t *rows, const json_t *name)
 }
 
 /* Raft knows a node by its ID, so the data is safe. Commands and the REST API know it by its name. */
-static void watch_names(json_t *now, const json_t *rows)
+static void watch_names(struct name_map *now, const json_t *rows)
 {
     const char   *duplicate = NULL;
     size_t        i;
@@ -229,22 +228,11 @@ static void watch_names(json_t *now, const json_t *rows)
                              "several running nodes are named %s: give each its own node.name", duplicate);
 }
 
-/* Each core has all shards: else what they have applied cannot be compared. */
-static bool are_alike(const json_t *rows, unsigned replicas)
+/* What every node should have by now. What they have applied can be compared only if each core has all shards. */
+static json_int_t needed_by_now(const json_t *rows, const struct cores *cores, unsigned replicas)
 {
-    unsigned      cores = 0;
-    size_t        i;
-    const json_t *row;
-
-    json_array_foreach(rows, i, row)
-        cores += has_shards(row);
-    return replicas == 0 || cores <= replicas;
-}
-
-/* What every node should have by now. */
-static json_int_t needed_by_now(const json_t *rows, unsigned replicas)
-{
-    json_int_t    needed = are_alike(rows, replicas) ? seen.applied[seen.at] : 0;
+    bool          are_alike = replicas == 0 || cores->running + cores->stopped_in_order + cores->failed <= replicas;
+    json_int_t    needed = are_alike ? seen.applied[seen.at] : 0;
     size_t        i;
     const json_t *row;
 
@@ -261,28 +249,29 @@ void cluster_watch_look(const json_t *nodes, unsigned replicas)
 {
     const json_t *rows = json_object_get(nodes, "data");
     struct cores  cores = count_cores(rows, replicas);
-    json_int_t    needed = needed_by_now(rows, replicas);
+    json_int_t    needed = needed_by_now(rows, &cores, replicas);
     json_int_t    most;
-    json_t       *now = json_object();
+    struct name_map now = { 0 }; /* the alarms whose condition holds */
     size_t        i;
     const json_t *row;
-    const char   *alarm;
-    json_t       *seconds;
 
     json_array_foreach(rows, i, row)
-        watch_node(now, row, needed, &cores);
-    watch_groups(now, nodes, &cores);
-    watch_names(now, rows);
-    watch_shard_load(now, nodes, &cores, replicas);
-    if (lasts(now, "cluster_leaders_uneven", is_uneven(rows, &most), UNEVEN_S))
+        watch_node(&now, row, needed, &cores);
+    watch_groups(&now, nodes, &cores);
+    watch_names(&now, rows);
+    watch_shard_load(&now, nodes, &cores, replicas);
+    if (lasts(&now, "cluster_leaders_uneven", is_uneven(rows, &most), UNEVEN_S))
         (void)alarm_activate("cluster_leaders_uneven", json_pack("{s:I}", "most", most), "one node leads %lld shards",
                              (long long)most);
-    json_object_foreach(seen.seconds, alarm, seconds) {
-        if (!json_object_get(now, alarm))
-            (void)alarm_deactivate(alarm);
+    NAME_MAP_FOREACH(alarm, &seen.seconds) {
+        if (!name_map_find(&now, view_of(alarm->name))) {
+            (void)alarm_deactivate(alarm->name);
+            name_map_remove(&seen.seconds, alarm);
+        }
     }
-    json_decref(seen.seconds);
-    seen.seconds = now;
+    NAME_MAP_FOREACH(alarm, &now)
+        name_map_put(&seen.seconds, view_of(alarm->name))->value++;
+    name_map_clear(&now);
 }
 
 void cluster_watch_leave_out_unheard(json_t *nodes)
@@ -318,6 +307,6 @@ void cluster_watch_start(struct broker *b)
 void cluster_watch_stop(struct broker *b)
 {
     (void)b;
-    json_decref(seen.seconds);
+    name_map_clear(&seen.seconds);
     memset(&seen, 0, sizeof(seen));
 }

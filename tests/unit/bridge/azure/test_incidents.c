@@ -1,6 +1,7 @@
 /* test_incidents.c - which alarms open which incidents, and when. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include <cmocka.h>
@@ -18,7 +19,7 @@ struct scene {
 
 static struct conf_arena  arena;
 static struct conf_value *actions;
-static json_t            *waits;
+static struct name_map    waits;
 
 /* n3 reports a full volume, and the certificate `old` has just expired. */
 static json_t *alarms_of(const char *names)
@@ -38,8 +39,10 @@ static json_t *alarms_of(const char *names)
 static void assert_triggers(struct scene scene, uint64_t now_s, const char *expected)
 {
     json_t               *peers = alarms_of(scene.peers), *wanted, *record;
+    struct name_map       peer_names = { 0 };
     struct incident_input in = { .alarms = alarms_of(scene.alarms),
-                                 .peer_names = incidents_names(peers, NOW_S),
+                                 .peer_names = &peer_names,
+                                 .action = "pagerduty:ops",
                                  .patterns = conf_value_string(&arena, scene.patterns, "", 0),
                                  .actions = actions,
                                  .is_shared = scene.is_shared,
@@ -48,7 +51,8 @@ static void assert_triggers(struct scene scene, uint64_t now_s, const char *expe
     struct buffer         ids = { 0 };
     const char           *id;
 
-    wanted = incidents_wanted(&in, waits);
+    incidents_add_names(peers, NOW_S, &peer_names);
+    wanted = incidents_wanted(&in, &waits);
     json_object_foreach(wanted, id, record) {
         if (!json_is_null(record))
             buffer_printf(&ids, "%s%s", buffer_len(&ids) > 0 ? " " : "", id);
@@ -59,7 +63,7 @@ static void assert_triggers(struct scene scene, uint64_t now_s, const char *expe
     json_decref(wanted);
     json_decref(peers);
     json_decref(in.alarms);
-    json_decref(in.peer_names);
+    name_map_clear(&peer_names);
 }
 
 static int set_up(void **state)
@@ -70,14 +74,13 @@ static int set_up(void **state)
     conf_arena_init(&arena);
     actions = conf_value_new(&arena, CONF_V_OBJECT, "", 0);
     conf_value_put_path(&arena, actions, path, ARRAY_LEN(path), conf_value_string(&arena, "erp", "", 0));
-    waits = json_object();
     return 0;
 }
 
 static int tear_down(void **state)
 {
     (void)state;
-    json_decref(waits);
+    name_map_clear(&waits);
     conf_arena_fini(&arena);
     return 0;
 }
@@ -116,8 +119,12 @@ static void test_a_lasting_fault_is_one_incident(void **state)
         json_t               *alarms = alarms_of(cases[i].scene.alarms), *unused;
         const char           *name;
 
-        json_object_foreach(alarms, name, unused) /* each has lasted long */
-            (void)json_object_set_new(waits, name, json_integer(0));
+        json_object_foreach(alarms, name, unused) { /* each has lasted long */
+            char key[200];
+
+            (void)snprintf(key, sizeof(key), "pagerduty:ops %s", name);
+            name_map_put(&waits, view_of(key))->value = 0;
+        }
         json_decref(alarms);
         assert_triggers(cases[i].scene, 3600, cases[i].incidents);
     }
@@ -156,15 +163,16 @@ static json_t *loss_of(const char *receiver)
 static void test_only_a_receiver_that_no_other_node_names_is_a_further_loss(void **state)
 {
     json_t *same = loss_of("archive"), *other = loss_of("billing"), *peers = json_pack("{s:O}", "messages_lost", same);
-    json_t *names = incidents_names(peers, NOW_S);
+    struct name_map names = { 0 };
 
     (void)state;
-    assert_true(incidents_is_further_loss(other, names));
-    assert_false(incidents_is_further_loss(same, names));
-    assert_false(incidents_is_further_loss(other, NULL));
+    assert_false(incidents_is_further_loss(other, &names));
+    incidents_add_names(peers, NOW_S, &names);
+    assert_true(incidents_is_further_loss(other, &names));
+    assert_false(incidents_is_further_loss(same, &names));
     (void)json_object_set_new(json_object_get(other, "details"), "taken_over", json_true());
-    assert_false(incidents_is_further_loss(other, names));
-    json_decref(names);
+    assert_false(incidents_is_further_loss(other, &names));
+    name_map_clear(&names);
     json_decref(peers);
     json_decref(other);
     json_decref(same);

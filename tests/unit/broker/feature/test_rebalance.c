@@ -26,11 +26,11 @@ static void test_options_without_sense_are_as_if_they_were_not_there(void **stat
     (void)state;
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        json_t *order = json_loads(cases[i].order, 0, NULL);
+        struct order *order = order_new(VIEW("a"), json_loads(cases[i].order, 0, NULL));
 
         assert_non_null(order);
         assert_int_equal(goal_of(order, nodes, 3000), cases[i].goal);
-        json_decref(order);
+        order_free(order);
     }
     json_decref(nodes);
 }
