@@ -55,6 +55,9 @@ export function chart(title, names, unit = "", { fromZero = true, byPosition = f
     const element = h("section.card.chart", {}, h("h2", {}, unit ? `${title} (${unit})` : title), h("div.plot", {}, canvas), tooltip,
         h("div.legend", {}, names.map((name, i) => h("span", {}, h(`span.dot.series-${i + 1}`), `${name} `, latest[i])), peak));
 
+    // No line would show such a point.
+    const isAlone = (i) => (i === 0 || afterGap.has(points[i])) && (i === points.length - 1 || afterGap.has(points[i + 1]));
+
     function draw() {
         const values = points.flatMap((point) => point.slice(1));
         const to = points.at(-1)?.[0] ?? Date.now();
@@ -64,7 +67,7 @@ export function chart(title, names, unit = "", { fromZero = true, byPosition = f
         if (plot) {
             plot.setActiveElements([]);
             plot.data.datasets.forEach((series, i) => Object.assign(series, {
-                data: points.map((point) => ({ x: point[0], y: point[i + 1] })), pointRadius: points.length === 1 ? 2 : 0,
+                data: points.map((point) => ({ x: point[0], y: point[i + 1] })), pointRadius: points.map((_, k) => (isAlone(k) ? 2 : 0)),
                 borderColor: colour(`--series-${i + 1}`), backgroundColor: colour(`--series-${i + 1}`),
                 segment: { borderColor: ({ p1DataIndex }) => afterGap.has(points[p1DataIndex]) ? "transparent" : undefined },
             }));

@@ -18,7 +18,7 @@ CONF = "streams.enable = true\n"
 SECOND_LEVEL = "nth(2, tokens(message.topic, '/'))"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def broker():
     with Broker(CONF) as b:
         yield b
@@ -147,7 +147,7 @@ def test_the_dashboard_plots_a_curve_and_downloads_it_with_text_as_text(broker):
     seen = json.loads(subprocess.check_output(["node", ROOT / "tests/support/js/dashboard_stream_query.js", f"http://127.0.0.1:{broker.api_port()}/"],
                                               stdin=subprocess.DEVNULL, timeout=500))
     rows = list(csv.DictReader(io.StringIO(seen.pop("csv").removeprefix("\ufeff"))))
-    assert seen == {"errors": [], "chosen": [8, 9], "peaks": [3, 9], "curve": [1.5, -3], "rows": ["curves/4711"], "markup": 0,
+    assert seen == {"errors": [], "chosen": [8, 9], "peaks": [3, 9], "curve": [1.5, -3], "dots": [2, 2], "rows": ["curves/4711"], "markup": 0,
                     "choices": ["payload.torque", "payload.steps.a", "payload.peak", "payload.<i>n</i>"]}
     assert [(r["key"], r["position"], r["payload.torque"], r["payload.steps.a"]) for r in rows] == [
         ("4711", "1", "1.5", "7"), ("4711", "2", "", ""), ("4711", "3", "-3", "")]

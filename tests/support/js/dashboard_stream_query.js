@@ -24,6 +24,7 @@ run(async () => {
   await page.locator('input[name=start]').fill('2020-01-01T00:00')
   await page.getByRole('button', { name: 'Search', exact: true }).click()
   seen.curve = await drawn('payload.torque')
+  seen.dots = await page.evaluate(() => window.Chart.getChart(document.querySelector('.chart canvas')).getDatasetMeta(0).data.map((p) => p.options.radius))
   seen.rows = await page.locator('td[data-label=Topic]').allTextContents()
   seen.choices = await page.locator('select[name=plot] option').allTextContents()
   seen.markup = await page.locator('main i').count()
