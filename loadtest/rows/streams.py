@@ -79,7 +79,7 @@ def read(o: Any) -> list[Line]:
 def query_ms(operator: Operator, start_ms: int, end_ms: int, expected: int) -> float:
     """For one topic of a hundred, over all pages; the median of five."""
     path = f"/stream/s0/messages?topic={TOPIC.replace('%i', '7')}&start={start_ms}&end={end_ms}&limit=1000"
-    took = []
+    took: list[float] = []
     for _ in range(5):
         began, found, cursor = time.monotonic(), 0, ""
         while cursor is not None:
