@@ -1,9 +1,10 @@
-"""The rows "devices-..." of bench.py: 500 Modbus devices and 6,250 OPC UA tags into a durable federation link, 50 writes, and a broker without devices.
+"""The rows "devices-..." of bench.py: 500 Modbus devices and 6,250 OPC UA tags into a durable federation link, 50 writes, failovers, and a broker without devices.
 
 CPU and memory are those of the edge broker and its driver together. Every register changes at every read, so every reading is published.
 """
 import json
 import os
+import random
 import selectors
 import socket
 import statistics
@@ -16,19 +17,24 @@ from pathlib import Path
 from typing import Any
 
 from brokers import DurableMainspring, Mainspring, RunFailed
+from rows.cluster import beside_the_disk
 from table import Line, Options
 
 sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))
 
+from support.faults.partition import SplittableCluster  # noqa: E402
 from support.mqtt.mqtt_raw import Client, Silence, publish  # noqa: E402
+from support.nodes.cluster import Node  # noqa: E402
 from support.nodes.devices import USERS, command  # noqa: E402
 from support.nodes.federation_peers import accepting, linking  # noqa: E402
 from support.opcua.plc import Plc, has_driver  # noqa: E402
 from support.servers.authority import Authority  # noqa: E402
+from support.waiting import eventually  # noqa: E402
 
 TAGS_EACH, WRITES = 30, 50
 CORE_PERCENT_MAX, MEMORY_MB_MAX, WRITE_MS_MAX = 15, 40, 50
 OPCUA_PERIOD_MS, OPCUA_PERCENT_MAX = 500, 10
+FAILOVER_S_MAX = 10
 GATEWAY = "durable.small_footprint = true\n"    # as with a nanomq.conf
 
 
@@ -200,6 +206,44 @@ def row_write(options: Options) -> list[Line]:
     return [Line(f"{WRITES} commands at once, until the last answer", f"{median:.1f} ms", f"{WRITE_MS_MAX} ms", median <= WRITE_MS_MAX)]
 
 
+def time_failover(cluster: SplittableCluster, fault: str) -> float:
+    """Seconds from the fault of the owner until a subscriber on another node has the next owner's first reading."""
+    owner = eventually(lambda: [node for node in cluster.nodes if children(node.pid)])[0]
+    begin, end = {"dies": (owner.kill9, lambda: cluster.start(owner)),
+                  "hangs": (owner.stand_still, owner.go_on),
+                  "is cut off": (lambda: cluster.isolate(owner), cluster.heal),
+                  "is stopped": (owner.process.terminate, lambda: (owner.stop(), cluster.start(owner)))}[fault]
+    with Client(cluster.nodes[cluster.nodes.index(owner) - 1].port(), 5, timeout=60) as subscriber:
+        subscriber.connect("bench", keepalive=0)
+        subscriber.subscribe("d/count", qos=1)
+        for _ in range(random.randrange(20, 30)):    # so that the fault comes at any time between two renewals
+            subscriber.message()
+        began = time.monotonic()
+        begin()
+        while (reading := json.loads(subscriber.message().payload))["value"] != 1:    # the first read of a connection
+            pass
+        seconds = time.monotonic() - began
+    end()
+    if not reading.get("gap"):
+        raise RunFailed(f"the first reading of the next owner has no gap: {reading}")
+    eventually(lambda: sum(bool(children(node.pid)) for node in cluster.nodes) == 1)
+    return seconds
+
+
+@beside_the_disk
+def row_failover(options: Options) -> list[Line]:
+    os.environ["MAINSPRING_BIN"] = Mainspring.binary
+    lines, rounds = [], options.of(15, 1)
+    with Devices(1) as devices:
+        device = f'devices.d {{ driver = modbus, topic = d, tcp = "127.0.0.1:{devices.ports[0]}", period = 100ms, tags.count.address = 0 }}'
+        with SplittableCluster(3, GATEWAY + device, lambda conf: Node(conf, disk=options.disk.folder)) as cluster:
+            for fault in ("dies", "hangs", "is cut off", "is stopped"):
+                times = [time_failover(cluster, fault) for _ in range(rounds)]
+                lines.append(Line(f"the owner {fault}, until another node's reading: median, longest of {rounds}",
+                                  f"{statistics.median(times):.1f}, {max(times):.1f} s", f"{FAILOVER_S_MAX} s", max(times) <= FAILOVER_S_MAX))
+    return lines
+
+
 def row_none(_: Options) -> list[Line]:
     """With --baseline, the threads and the memory stand beside those of an earlier release."""
     with DurableMainspring(None, "tcp") as broker:
@@ -211,4 +255,5 @@ def row_none(_: Options) -> list[Line]:
                 Line("no devices: the idle broker", f"{len(names)} threads, {memory_mb([pid]):.1f} MB")]
 
 
-RUNS = {"devices-modbus": row_modbus, "devices-opcua": row_opcua, "devices-write": row_write, "devices-none": row_none}
+RUNS = {"devices-modbus": row_modbus, "devices-opcua": row_opcua, "devices-write": row_write, "devices-failover": row_failover,
+        "devices-none": row_none}

@@ -7,7 +7,10 @@
 #include "broker/core/broker.h"
 #include "broker/lib/base/backoff.h"
 
-enum { ATTEMPT_MS = 5000, FIRST_PAUSE_MS = 60000, LONGEST_PAUSE_MS = 600000, RECEIVING_MS = 2000 };
+enum { ATTEMPT_MS = 5000, FIRST_PAUSE_MS = 60000, LONGEST_PAUSE_MS = 600000 };
+
+/* After a ThingsPro message. A standby's rank outlasts the owner's, so one message is enough for a move. */
+enum { OWNER_RECEIVING_MS = 1000, STANDBY_RECEIVING_MS = 5000 };
 
 #define BUS_PREFIX ".bus-" /* no device's name begins with a dot */
 
@@ -81,8 +84,9 @@ void candidacy_update(struct live_device *d, bool owner_fails, uint64_t now_ms)
 static enum candidate_rank rank_of(const struct live_device *d, uint64_t now_ms)
 {
     const struct candidacy *c = &d->candidacy;
+    uint64_t                receiving_ms = d->role == ROLE_STANDBY ? STANDBY_RECEIVING_MS : OWNER_RECEIVING_MS;
 
-    if (c->received_ms && now_ms < c->received_ms + RECEIVING_MS)
+    if (c->received_ms && now_ms < c->received_ms + receiving_ms)
         return RANK_RECEIVING;
     if (c->received_ms && d->role == ROLE_OWNER)
         return RANK_RECEIVED;

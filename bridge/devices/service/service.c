@@ -269,7 +269,9 @@ void service_start_reading(struct live_device *d)
 {
     if (!candidacy_is_allowed(d->settings))
         service_set_offline(d, "no_node", "no node that its key nodes names is running with this device");
-    else if (!d->gateway)
+    else if (d->gateway) /* it may have published as a standby, before the last owner's heartbeat */
+        model_repeat(d->model);
+    else
         process_add_device(d);
     if (d->process)
         records_start(d);

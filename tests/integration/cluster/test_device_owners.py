@@ -51,9 +51,20 @@ def everything(watcher, node, topic):
     return watcher.waiting[topic]
 
 
+def owns(node):
+    log = node.log_text()
+    return log.rfind("device_taken_over") > log.rfind("device_handed_over")
+
+
 def has_ended(pid):
     """The stopped broker cannot reap it."""
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
+
+
+def sockets_to(port):
+    """Also closed ones from which the kernel would still send."""
+    rows = [row.split() for row in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return [row for row in rows if row[2] == f"0100007F:{port:04X}" and row[3] != "06"]    # not TIME_WAIT
 
 
 def test_devices_spread_and_a_planned_stop_hands_them_over():
@@ -76,7 +87,7 @@ def test_devices_spread_and_a_planned_stop_hands_them_over():
         eventually(lambda: spread() == [3, 3])
         assert all(state == ONLINE for state in everything(watcher, other, "plant/d1/state"))
         assert "device_handed_over device=d1" in cluster.nodes[leaving].log_text()
-        assert not any("device_lease_expired" in node.log_text() for node in cluster.nodes)
+        assert not any(re.search("device_lease_expired|devices_refused", node.log_text()) for node in cluster.nodes)
         for unit in units:    # the other devices stay where they are
             assert len(plc.readers(unit)) == len(before[unit]) + (before[unit][-1] == leaving)
 
@@ -133,7 +144,7 @@ def test_the_driver_of_a_hung_owner_ends_with_the_lease_and_drops_its_queued_wri
         owner.stand_still()
         try:
             assert watcher.until("plant/d1/speed", gap=True)["quality"] == "good"
-            assert has_ended(driver)
+            assert has_ended(driver) and not sockets_to(plc.relays[old].port)
             answers.set()
         finally:
             owner.go_on()
@@ -237,15 +248,17 @@ def test_a_node_whose_settings_lack_the_device_does_not_own_it(tmp_path):
 @pytest.mark.slow
 def test_a_thingspro_device_follows_its_gateway():
     device = 'devices.moxa { driver = thingspro, topic = "plant/moxa", source_topic = "moxa/up", retain = true, heartbeat = 1s\n' \
-             'tags.speed.address = "modbus_tcp_master/press/speed" }'
+             'tags.speed.address = "press/speed" }'
     with Cluster(3, USERS + device, timeout_scale=1) as nodes:
         watcher = watch(nodes[0])
         for value, node in enumerate(nodes):
             with login(node, "moxa") as gateway:
                 gateway.publish("moxa/up", thingspro.message([thingspro.sample("press", "speed", value, time.time_ns() // 1000)]), qos=1)
             assert "repeat" not in watcher.until("plant/moxa/speed", value=value)
-            watcher.until("plant/moxa/speed", value=value, repeat=True)    # so it has become the owner
-            assert [watcher.next("plant/moxa/speed")["value"] for _ in range(2)] == [value, value]
+            eventually(lambda node=node: owns(node))
+            assert eventually(lambda node=node, value=value: retained(node, "plant/moxa/speed")["value"] == value)
+        watcher = watch(nodes[0])
+        assert [watcher.next("plant/moxa/speed")["value"] for _ in range(4)] == [2] * 4    # only the last node sends heartbeats
 
 
 class Gateway(NanomqFile, Node):
@@ -268,9 +281,19 @@ def test_three_gateways_with_a_nanomq_conf_form_a_cluster():
 
 
 @pytest.mark.slow
-def test_a_cluster_below_level_17_refuses_devices():
-    with SharedPlc() as plc, Cluster(3, f"cluster.link.feature_level = 16\n{USERS}", make=lambda number, conf: Node(conf + "\n" + plc.device(number, 1))) as nodes:
-        assert "a cluster reads devices from feature level 17 on" in nodes[0].log_text()
-        assert "invalid_setting/devices" in [alarm["name"] for alarm in Api(nodes[0]).login().get("/alarms").json["data"]]
-        nodes[0].barrier()
-        assert not plc.seen and not any(driver_pids(node) for node in nodes)
+def test_a_cluster_reads_devices_only_from_level_17_on():
+    level, refusal = "cluster.link.feature_level = 16", "a cluster reads devices from feature level 17 on"
+    with SharedPlc() as plc:
+        cluster = Cluster(3, f"{level}\n{USERS}", make=lambda number, conf: Node(conf + ("\n" + plc.device(0, 1) if number == 0 else "")))
+        with cluster as nodes:
+            assert refusal in nodes[0].log_text()
+            assert "invalid_setting/devices" in [alarm["name"] for alarm in Api(nodes[0]).login().get("/alarms").json["data"]]
+            answer = Api(nodes[1]).login().put("/configs", plc.device(1, 2), mode="merge")
+            assert answer.status == 400 and refusal in answer.text
+
+            for node in nodes:
+                assert not plc.seen
+                node.stop()
+                node.write_conf(node.conf_file.read_text().replace(level, ""))
+                cluster.start(node)
+            assert plc.reader(1) == 0

@@ -450,6 +450,10 @@ def test_check_names_each_wrong_key_and_what_a_cluster_needs(tmp_path):
     problems = [line.partition("devices.")[2] for line in run("check", "-c", "f", cwd=tmp_path).stdout.splitlines() if " devices." in line]
     assert problems == ["b.nodes: in a cluster, a device on a serial line must name the nodes that are wired to it",
                         "d.nodes: the device c uses this line with other nodes"]
+    for nodes, warns in (("", True), ("n1", False)) if has_driver(binary()) else ():
+        (tmp_path / "f").write_text('cluster { discovery_strategy = static, static.seeds = ["emqx@127.0.0.1"] }\n'
+                                    f'devices.a {{ driver = opcua, topic = a, endpoint = "opc.tcp://h", nodes = [{nodes}] }}')
+        assert ("each node has its own pins" in run("check", "-c", "f", cwd=tmp_path).stdout) == warns
 
 
 def test_the_manual_names_every_key_of_the_model_and_of_its_two_drivers():
