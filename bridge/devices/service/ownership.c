@@ -21,6 +21,7 @@ enum {
     LEASE_MS = 5000,       /* from the proposal of a renewal; it outlasts an election */
     EXPIRY_MS = 6000,      /* from when another node has seen that renewal */
     FIRST_CLAIM_MS = 1000, /* so that nodes which start together see each other */
+    STAND_IN_MS = 3000, /* before `no_node`: a start or a change of `nodes` reaches the nodes at different times */
     STEADY_MS = 10000,
     PLAN_MS = 300,   /* while nothing changes */
     LEAVE_MS = 2000, /* plus the device's timeout */
@@ -189,8 +190,10 @@ static void follow_plan(struct live_device *d, uint64_t now_ms)
     const struct owner_row *owner = find_owner(d->settings->name);
     bool                    is_to_own = is_mine(owner) && is_mine(find_owner(d->candidacy.unit)) && is_chosen(d);
     bool                    follows_nodes = d->gateway || (d->process != NULL) == candidacy_is_allowed(d->settings);
+    bool may_start = self.is_certain && has_lease() && !service.is_closing &&
+                     (candidacy_is_allowed(d->settings) || now_ms >= d->role_ms + STAND_IN_MS);
 
-    if (d->role == ROLE_STANDBY && is_to_own && self.is_certain && has_lease() && !service.is_closing) {
+    if (d->role == ROLE_STANDBY && is_to_own && may_start) {
         d->epoch = owner->number;
         log_info(NULL, "device_taken_over device=%s", d->settings->name);
         set_role(d, ROLE_OWNER, now_ms);
@@ -306,12 +309,13 @@ static void on_committed(void *renews, enum status st, UNUSED void *worker)
     processes_settle();
 }
 
-static bool has_role(enum device_role first, enum device_role last)
+/* This node reads a device, or has published for one what is not stored yet. */
+static bool is_active(void)
 {
-    bool found = false;
+    bool found = service.unstored_changes > 0;
 
     for (size_t i = 0; i < service.count; i++)
-        found |= service.devices[i]->role >= first && service.devices[i]->role <= last;
+        found |= service.devices[i]->role != ROLE_STANDBY;
     return found;
 }
 
@@ -319,7 +323,7 @@ static bool has_role(enum device_role first, enum device_role last)
 static void propose_changes(const struct lease_holder *own, uint64_t now_ms)
 {
     struct tables_request *r = tables_request_new();
-    bool renews = (service.count > 0 && !service.is_closing) || has_role(ROLE_OWNER, ROLE_STOPPED);
+    bool renews = (service.count > 0 && !service.is_closing) || is_active();
     bool may_claim = own && !service.is_closing && now_ms >= own->first_seen_ms + FIRST_CLAIM_MS;
     bool is_due = !renews || !self.is_certain || now_ms >= self.proposed_ms + RENEW_MS;
 
@@ -327,10 +331,10 @@ static void propose_changes(const struct lease_holder *own, uint64_t now_ms)
         self.session = random_u64() | 1;
     for (size_t i = 0; i < service.count; i++)
         is_due |= want_rows_of(r, service.devices[i], may_claim, now_ms);
-    if (own) {
+    if (own && service.unstored_changes == 0) /* `removed` must not follow the next owner's messages */
         is_due |= delete_rows(r, self.session);
-        is_due |= has_lease() && expire_leases(r, now_ms);
-    }
+    if (own && has_lease())
+        is_due |= expire_leases(r, now_ms);
     if (!is_due) {
         tables_request_free(r);
         return;
@@ -361,7 +365,7 @@ static void plan(uint64_t now_ms)
         if (own)
             follow_plan(service.devices[i], now_ms);
     }
-    if (own || (service.count > 0 && !service.is_closing && !has_role(ROLE_OWNER, ROLE_STOPPED)))
+    if (own || (service.count > 0 && !service.is_closing && !is_active()))
         propose_changes(own, now_ms);
 }
 

@@ -296,6 +296,7 @@ static struct live_device *add_device(struct device_settings *settings, struct d
     struct live_device *d = mem_zalloc(sizeof(*d));
 
     d->role = ROLE_STANDBY;
+    d->role_ms = clock_boottime_ms();
     d->digests = digests;
     d->settings = settings;
     add_model(d);
@@ -314,7 +315,7 @@ static void free_device(struct live_device *d)
 static void retire_device(struct live_device *d, struct live_device *const *next, size_t next_count)
 {
     const struct device_settings *successor = NULL;
-    bool                          may_publish = service_reads(d) && ownership_is_current();
+    bool                          may_publish = ownership_is_held(d);
 
     for (size_t i = 0; i < next_count; i++) {
         if (strcmp(next[i]->settings->topic, d->settings->topic) == 0)
@@ -448,15 +449,27 @@ static void replace_devices(struct change *c)
     service.count = count;
 }
 
+static void on_change_stored(UNUSED void *arg, UNUSED bool stored)
+{
+    service.unstored_changes--;
+}
+
 static void apply_change(struct worker *w, void *change)
 {
+    struct hold *h;
+
     if (service.is_closing) {
         free_change(change);
         return;
     }
     life.output.max_payload_bytes =
         (size_t)max_u64(w->conf->mqtt.max_packet_size, 2 * (uint64_t)HEADER_ROOM) - HEADER_ROOM;
+    hold_open(w);
     replace_devices(change);
+    h = hold_close(w);
+    service.unstored_changes += h != NULL;
+    if (h)
+        hold_then(h, on_change_stored, NULL);
     free_change(change);
     for (size_t i = 0; i < service.count; i++) {
         struct live_device *d = service.devices[i];

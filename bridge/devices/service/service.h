@@ -54,6 +54,7 @@ struct service {
     size_t               count;
     struct table         by_id;
     json_t              *problems; /* name: the first wrong setting; also of devices that were not started. NULL: none */
+    unsigned             unstored_changes; /* of the settings, whose messages wait for the log */
     bool                 is_closing, is_stopped;
 };
 extern struct service service;

@@ -211,11 +211,13 @@ def test_the_settings_change_while_the_cluster_runs():
 
         on_all('nodes = ["n1@127.0.0.1"]', 'nodes = ["n2@127.0.0.1"]')
         eventually(lambda: plc.readers(1) == [0, 1])
+        watcher.until("plant/d1/speed", quality="good", gap=True)
         nodes[1].stop()
         watcher.until("plant/d1/state", state="offline", reason="no_node")
         watcher.until("plant/d1/speed", quality="bad", reason="no_node")
         cluster.start(nodes[1])
         watcher.until("plant/d1/speed", quality="good", gap=True)
+        watcher.until("plant/d1/state", state="online")
 
         # A standby's change publishes nothing, and the owner's keeps the connection.
         connections = plc.relays[1].connections

@@ -12,13 +12,14 @@ import pytest
 
 from support.devices import thingspro
 from support.nodes.api import Api
-from support.nodes.broker import ROOT, Broker, not_in_static_file
+from support.nodes.broker import ROOT, Broker, binary, not_in_static_file
 from support.nodes.ctl import ctl, ok, refused, run
 from support.nodes.devices import Watcher, add_devices, driver_pids, thread_files, without_times
 from support.nodes.edge import Edge, mqtt
 from support.nodes.federation_peers import linking
 from support.nodes.login import metrics
 from support.nodes.ports import free_port
+from support.opcua.plc import has_driver
 from support.servers.authority import Authority
 from support.servers.modbus import Relay, mbpoll, tcp_server
 from support.waiting import eventually

@@ -1,6 +1,7 @@
 /* test_placement.c - which of three nodes is chosen for each device. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stddef.h>
 
 #include <cmocka.h>
 
@@ -52,7 +53,7 @@ static void test_each_unit_has_one_chosen_node(UNUSED void **state)
         { { "a342" }, "", "c" },                                           /* the next one tries */
         { { "c344" }, "abc", "a" },                                        /* all have failed: back to who has read it */
         { { "b333", "b444" }, "abc", "bb" },                               /* where it rests */
-        { { "a525", "-55-" }, "", "ba" },                                  /* an excluded node only stands in */
+        { { "a525", "-55-" }, "", "bb" },                                  /* an excluded node only stands in */
         { { "a120", "a122", "a122" }, "abc", "caa" },                      /* ThingsPro follows only its messages */
         { { "a-22" }, "", "b" },                                           /* its owner is stopping */
     };
