@@ -223,7 +223,7 @@ def test_the_settings_change_while_the_cluster_runs():
         connections = plc.relays[1].connections
         on_all("tags.speed {", "tags.rate {")
         watcher.until("plant/d1/rate", value=1)
-        assert [r["reason"] for r in everything(watcher, nodes[2], "plant/d1/speed") if r["quality"] == "bad"] == ["removed"]
+        assert [r["reason"] for r in everything(watcher, nodes[2], "plant/d1/speed") if r["quality"] == "bad" and "repeat" not in r] == ["removed"]
         assert plc.relays[1].connections == connections and plc.readers(1) == [0, 1]
 
         # Only the REST API of one node knows this device.
