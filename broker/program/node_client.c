@@ -13,6 +13,7 @@
 #include "broker/admin/settings/setting_levels.h"
 #include "broker/core/broker.h"
 #include "broker/ctl/ctl.h"
+#include "broker/lib/base/file.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -21,6 +22,16 @@
 #include "conf/settings/features/managed.h"
 #include "conf/settings/features/proxy_setting.h"
 #include "conf/settings/output/hidden.h"
+
+/* Else a stored setting that stops the next start would pass unseen. */
+static void report_unread_settings(const struct conf *conf, struct conf_report *report)
+{
+    if (access(file_join(conf->data_dir, "configs/cluster.hocon").text, F_OK) != 0 && errno == EACCES)
+        conf_report_at(report, conf, CONF_WARNING, "node.data_dir",
+                       "the settings stored in %s are not checked, because user %u cannot read them; run `check` as "
+                       "the node's user",
+                       conf->data_dir, (unsigned)geteuid());
+}
 
 int program_check(const struct options *o)
 {
@@ -32,6 +43,7 @@ int program_check(const struct options *o)
     conf_report_init(&report);
     st = conf_load(&source, &conf, &report);
     if (st == ST_OK) {
+        report_unread_settings(conf, &report);
         ctl_find_invalid(conf, &report);
         conf_find_hidden(&source, conf, &report);
         setting_levels_report(conf, &report);

@@ -105,6 +105,7 @@ def test_the_commands_that_cover_a_cluster_answer_as_recorded(level, old_node):
         assert answer_to(one, "traces start taken topic b/#") == (
             "trace topic b/# successfully\nOn node n2@127.0.0.1: [error] trace topic b/#: there is such a trace already\n"
             "Error: not every node has made the change. Repeat it with --here on the nodes named above.\n[exit 1]\n")
+        assert re.search(r"\[warning\].*alarm_is_activated.*cluster_change_incomplete/trace/taken", one.log_text())
         assert answer_to(one, "trace stop topic b/#") == "stop tracing topic b/# successfully\n"    # the other node lacks it
 
 

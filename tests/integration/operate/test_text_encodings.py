@@ -1,10 +1,13 @@
 """Every kind of text file is UTF-8. Another encoding is refused with its line, and what was stored stays."""
+import os
+import subprocess
+
 import pytest
 
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
-from support.nodes.broker import Broker
-from support.nodes.ctl import run
+from support.nodes.broker import Broker, binary
+from support.nodes.ctl import ok, run
 from support.waiting import eventually
 
 LOOKUP = 'rule_engine.lookup_tables.t { file = "FILE", key = id }'
@@ -49,6 +52,22 @@ def test_a_secret_may_be_any_bytes_but_not_utf_16(tmp_path):
     conf = 'authentication = [{ mechanism = jwt, algorithm = hmac-based, secret = "file://FILE" }]'
     assert check(tmp_path, conf, bytes(range(200, 232))).returncode == 0
     assert "save the file as UTF-8" in check(tmp_path, conf, "secret".encode("utf-16")).stdout
+
+
+def test_check_names_a_stored_secret_in_utf_16_or_says_that_it_cannot_look(tmp_path):
+    stored = saved(tmp_path, """authentication = [{ mechanism = jwt, algorithm = hmac-based, secret = "file://FILE" }]""", b"s" * 40)
+    (tmp_path / "stored.conf").write_text(stored)
+    with Broker() as b:
+        ok(b, "conf", "load", str(tmp_path / "stored.conf"))
+        saved(tmp_path, "", ("s" * 40).encode("utf-16"))
+        words = "check", "-c", b.conf_file, "--data", b.data_dir
+        result = run(*words)
+        assert result.returncode == 1 and f"{tmp_path}/saved: line 1 is not UTF-8" in result.stdout
+        unprivileged = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
+        (b.data_dir / "configs").chmod(0)
+        result = subprocess.run([*unprivileged, binary(), *words], capture_output=True, text=True, timeout=60)
+        (b.data_dir / "configs").chmod(0o700)
+        assert f"the settings stored in {b.data_dir} are not checked" in result.stdout
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252"])
