@@ -21,7 +21,6 @@ static void read_fields(X509 *cert, struct view der)
 {
     char              text[256], digest[65], names[512];
     struct client_san san;
-    char             *pem;
 
     if (tls_cert_common_name(cert, text, sizeof(text)))
         CHECK(strlen(text) > 0 && strlen(text) < sizeof(text));
@@ -35,8 +34,6 @@ static void read_fields(X509 *cert, struct view der)
     check_list(san.email, names, sizeof(names));
     check_list(san.uri, names, sizeof(names));
     CHECK(tls_der_fingerprint(der, TLS_DIGEST_SHA256, digest) && strlen(digest) == 64);
-    pem = tls_der_to_pem(der);
-    free(pem);
     free(ocsp_responder_of(cert));
 }
 

@@ -85,12 +85,8 @@ static bool load_line(struct csv *c, struct view line, json_t *line_of_key, api_
     (void)json_object_set_new(line_of_key, key, json_integer(c->file->line));
     scopes = parse_scopes(c, role);
     st = store ? store(key, c->fields[SECRET], role, scopes) : ST_OK;
-    if (st == ST_UNSUPPORTED) {
-        (void)json_object_del(line_of_key, key);
-        text_file_leave_out(c->file, "scopes need feature level 12; the key is stored when all nodes have it");
-    } else if (st != ST_OK) {
+    if (st != ST_OK)
         text_file_leave_out(c->file, "the key was not stored: %s", status_text(st));
-    }
     free(key);
     return st == ST_OK;
 }

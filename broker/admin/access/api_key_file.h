@@ -11,7 +11,7 @@
 #define API_KEY_TOMBSTONE "deleted_api_key\0"
 #define API_KEY_REVOKED   "revoked_api_key\0" /* ... and of a secret that the file has dropped: key, NUL, salt */
 
-/* Stores one key. ST_UNSUPPORTED: the cluster cannot enforce its scopes yet, and the line counts as invalid. */
+/* Stores one key. */
 typedef enum status api_key_file_fn(const char *key, struct view secret, enum role role, struct scopes scopes);
 
 /* Calls `store` for each valid line, and logs every other line with its number. With `store` NULL it only logs.

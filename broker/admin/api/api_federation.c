@@ -78,8 +78,6 @@ void api_federation_discard(struct call *c)
     else if (st == ST_NOT_FOUND)
         reply_error(c, 404, "NOT_FOUND", "%s",
                     asks_for_links(c) ? "No link of this name is configured." : "No site of this name has connected.");
-    else if (st == ST_UNSUPPORTED)
-        reply_error(c, 400, "BAD_REQUEST", "This needs feature level 12: upgrade all nodes first.");
     else
         reply_status(c, st, "The order");
 }

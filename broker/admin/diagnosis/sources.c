@@ -85,7 +85,7 @@ static bool is_superseded_suspension(struct diagnosis *d, const json_t *row)
     return false;
 }
 
-/* The messages do not stop at a refusal while others of the topic arrive. A node of release 0.4.0 names no stage. */
+/* The messages do not stop at a refusal while others of the topic arrive. */
 static bool say_refusals(struct diagnosis *d, const char *stage, enum finding worst, const char *page, const char *what)
 {
     size_t  steps = json_array_size(d->steps[d->stage]), i;
@@ -95,8 +95,7 @@ static bool say_refusals(struct diagnosis *d, const char *stage, enum finding wo
         const char *client = *d->name ? "" : json_text_at(row, "clientid");
         bool        others_arrive = *client && d->message.seen_ms && strcmp(client, d->message.publisher) != 0;
 
-        if (strcmp(json_object_get(row, "stage") ? json_text_at(row, "stage") : "policy", stage) == 0 &&
-            !is_superseded_suspension(d, row))
+        if (strcmp(json_text_at(row, "stage"), stage) == 0 && !is_superseded_suspension(d, row))
             diagnosis_say_refusal(d, worst == STOPS && others_arrive ? DOUBTFUL : worst, page,
                                   *client ? DIAGNOSIS_TEXT(d, "%s (clientid=%s)", what, client) : what, row);
     }

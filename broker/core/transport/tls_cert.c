@@ -186,21 +186,3 @@ bool tls_der_fingerprint(struct view der, enum tls_digest digest, char *out)
     (void)hex_write(bytes, len, out);
     return true;
 }
-
-char *tls_der_to_pem(struct view der)
-{
-    const unsigned char *p = (const unsigned char *)der.p;
-    X509                *cert = d2i_X509(NULL, &p, (long)der.len);
-    BIO                 *bio = cert ? BIO_new(BIO_s_mem()) : NULL;
-    char                *text = NULL;
-    char                *copy = NULL;
-
-    if (bio && PEM_write_bio_X509(bio, cert) == 1) {
-        long len = BIO_get_mem_data(bio, &text);
-
-        copy = mem_strndup((struct view){ text, (size_t)len });
-    }
-    BIO_free(bio);
-    X509_free(cert);
-    return copy;
-}

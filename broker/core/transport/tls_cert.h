@@ -25,8 +25,6 @@ void tls_cert_alternative_names(const X509 *cert, char *buf, size_t size, struct
 enum tls_digest { TLS_DIGEST_MD5, TLS_DIGEST_SHA256 };
 /* Lower-case hex of the digest of the DER; *out holds 65 bytes. */
 MUST_USE bool tls_der_fingerprint(struct view der, enum tls_digest digest, char *out);
-/* PEM text, to be freed by the caller; NULL if the DER is not a certificate. */
-MUST_USE char *tls_der_to_pem(struct view der);
 
 /* Whether `text` is the name as tls_cert_subject() and tls_cert_issuer() write it. */
 MUST_USE bool tls_name_equals(const X509_NAME *name, struct view text);

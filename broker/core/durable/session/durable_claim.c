@@ -405,7 +405,7 @@ static void follow_row(struct worker *w, struct look *look, const struct row_ans
     }
     look_free(look);
     claim->found = a->found;
-    claim->ends = a->is_over || claim->clean_start || claim->kick || (a->is_whole && a->row.expiry_s == 0);
+    claim->ends = a->is_over || claim->clean_start || claim->kick || (a->found && a->row.expiry_s == 0);
     claim->unrecorded_ms = claim->ends ? 0 : a->unrecorded_ms;
     claim->detached_ms = a->row.state == SESSION_ROW_LOST ? claim->unrecorded_ms : 0;
     claim->dropped = counters.dropped;

@@ -3,7 +3,7 @@
  *
  *   question   ends1 len2 client_id
  *   answer     presence1, then for a row: sid8 epoch4 len4 due_will len4 attributes
- *              and from cluster level 11 on: state1 site8 expiry4 will_delay4 will_due8 unrecorded8 len4 other_will len1 counters
+ *              state1 site8 expiry4 will_delay4 will_due8 unrecorded8 len4 other_will len1 counters
  */
 #include "broker/core/durable/session/row_query.h"
 
@@ -71,11 +71,15 @@ void session_answer_is_there(struct far_asked *a, struct cursor *c)
     buffer_fini(&room);
 }
 
-static void read_rest(struct cursor *c, struct row_answer *out)
+static void read_row(struct cursor *c, struct row_answer *out)
 {
     struct session_row *row = &out->row;
     struct view         other_will;
 
+    row->sid = read_le(c, 8);
+    row->epoch = (uint32_t)read_le(c, 4);
+    row->will = read_le_view(c, 4);
+    row->attributes = read_le_view(c, 4);
     row->state = (uint8_t)read_le(c, 1);
     row->owner_site = read_le(c, 8);
     row->expiry_s = (uint32_t)read_le(c, 4);
@@ -95,12 +99,7 @@ bool row_query_read(struct view answer, struct row_answer *out)
 
     *out = (struct row_answer){ .found = presence > ROW_NONE, .is_over = presence == ROW_IS_OVER };
     out->row.state = SESSION_ROW_DETACHED;
-    out->row.sid = read_le(&c, 8);
-    out->row.epoch = (uint32_t)read_le(&c, 4);
-    out->row.will = read_le_view(&c, 4);
-    out->row.attributes = read_le_view(&c, 4);
-    out->is_whole = !cursor_failed(&c) && cursor_left(&c) > 0;
-    if (out->is_whole)
-        read_rest(&c, out);
+    if (out->found)
+        read_row(&c, out);
     return presence != NO_ANSWER;
 }

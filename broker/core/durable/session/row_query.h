@@ -10,7 +10,6 @@
 struct row_answer {
     bool found;
     bool is_over;     /* the session has expired, and its row is still there */
-    bool is_whole;    /* false: a node below cluster level 11 answered, and `row` has only a will that is due */
     /* sid, epoch, state, owner_site, expiry_s, will, will_delay_s, will_due_ms, attributes and counters. A session whose
      * node counts as gone is LOST here. */
     struct session_row row;

@@ -95,7 +95,7 @@ static void on_row(struct far_question *q, struct worker *w)
     struct row_answer    a;
 
     if (!w->stopping && row_query_read(far_answered(q), &a) &&
-        (!a.found || (a.is_whole && (a.row.sid != v->sid || a.row.epoch > v->epoch))))
+        (!a.found || a.row.sid != v->sid || a.row.epoch > v->epoch))
         takeover_elsewhere(w->broker, (struct view){ v->client_id, v->client_id_len }, v->sid, v->epoch);
     buffer_fini(&q->bytes);
     free(v);

@@ -383,7 +383,6 @@ static void test_a_certificate_is_described(void **state)
     char           digest[65];
     char           expected[65];
     unsigned char  md[32];
-    char          *pem;
 
     (void)state;
     assert_true(tls_cert_common_name(client.cert, text, sizeof(text)));
@@ -401,11 +400,6 @@ static void test_a_certificate_is_described(void **state)
     assert_true(tls_der_fingerprint(der, TLS_DIGEST_MD5, digest));
     assert_int_equal(strlen(digest), 32);
     assert_false(tls_der_fingerprint(VIEW_NONE, TLS_DIGEST_MD5, digest));
-
-    pem = tls_der_to_pem(der);
-    assert_string_equal(pem, client.cert_pem);
-    free(pem);
-    assert_null(tls_der_to_pem(VIEW("nonsense")));
     OPENSSL_free(bytes);
     ERR_clear_error();
 }
