@@ -145,19 +145,34 @@ def test_a_failover_answers_every_command_and_repeats_no_write(plc, fault):
         assert (answer["result"], written(plc)) == ("ok", [1, 2, 3, 4])
 
 
-def test_the_state_is_unknown_while_the_owner_is_silent(plc):
-    with Cluster(3, settings(plc), timeout_scale=1) as nodes:
-        owner, (alone, third) = split_by_role(nodes)
+def test_a_planned_stop_loses_no_command_and_a_silent_owner_makes_the_state_unknown(plc):
+    cluster = Cluster(3, settings(plc), timeout_scale=1)
+    with cluster as nodes:
+        owner, others = split_by_role(nodes)
+        answers, scada = Watcher(login(others[0], "answers", ANSWERS, **LASTING)), login(others[1], "scada")
+        plc.delay = 0.05
+        stopping, sent = cluster.threads.submit(owner.stop), 0
+        while sent < 20 or not stopping.done():
+            scada.publish(CMD, command(f"c{sent}", "speed", sent), 1)
+            sent += 1
+            eventually(lambda: len(plc.writes()) > sent - 10)
+        stopping.result()
+        results = {}
+        while len(results) < sent:
+            answer = answers.next(ANSWERS)
+            results[answer["id"]] = answer["result"]
+        assert (set(results.values()), written(plc)) == ({"ok"}, list(range(sent)))
+
+        owner, (alone,) = split_by_role(others)
         api = Api(alone).login()
-        for node in (owner, third):
-            node.kill9()
+        owner.kill9()
         for device in (api.get("/devices").json[0], api.get("/devices/press").json):
             assert (device["state"], device["tag_count"], "bad_tags" in device) == ("unknown", 2, False)
         assert api.get("/devices/press/read", address="speed").status == 503
 
 
 def test_no_node_of_a_restored_cluster_repeats_a_command(plc, tmp_path):
-    cluster = Cluster(3, settings(plc))
+    cluster = Cluster(3, settings(plc), timeout_scale=1)
     with cluster as nodes:
         split_by_role(nodes)
         ok(nodes[0], "data", "backup", str(tmp_path / "backup"))
