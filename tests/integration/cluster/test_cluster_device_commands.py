@@ -1,12 +1,13 @@
 """A cluster that reads a device: commands are written at most once through a failover, and every node shows the device."""
 import json
 import shutil
+import subprocess
 import time
 
 import pytest
 
 from support.nodes.api import Api
-from support.nodes.broker import Broker
+from support.nodes.broker import ROOT, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ctl, ok, run
 from support.nodes.devices import USERS, Watcher, command, login
@@ -194,3 +195,12 @@ def test_no_node_of_a_restored_cluster_repeats_a_command(plc, tmp_path):
             scada.publish(CMD, payload, 1)
             assert answers.next(ANSWERS)["result"] == result
         assert written(plc) == [1, 2]
+
+
+@pytest.mark.bulk
+def test_the_dashboard_adds_a_device_to_a_cluster_and_shows_its_owner(plc):
+    forms = {"modbus": {"Device address": f"127.0.0.1:{plc.port}", "Tag address": "0"}}
+    with Cluster(3) as nodes:
+        findings = subprocess.check_output(["node", ROOT / "tests/support/js/dashboard_new_devices.js", f"http://127.0.0.1:{nodes[0].api_port()}/",
+                                            json.dumps(forms), "", "^n[123]@"], stdin=subprocess.DEVNULL, timeout=300)
+        assert json.loads(findings) == []

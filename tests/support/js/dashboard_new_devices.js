@@ -1,10 +1,11 @@
-// dashboard_new_devices.js URL FORMS FOLDER - adds a device for each entry { driver: { label: value } } of the JSON text FORMS, waits for its
-// first good reading, and prints the faults of the pages as JSON. Screenshots go to FOLDER, unless it is empty.
+// dashboard_new_devices.js URL FORMS FOLDER [OWNER] - adds a device for each entry { driver: { label: value } } of the JSON text FORMS, waits for its
+// first good reading, and prints the faults of the pages as JSON. Screenshots go to FOLDER, unless it is empty. In a cluster, the list
+// must then show a node that matches OWNER.
 'use strict'
 const { go, open, run } = require('./browser')
 const { accessibility, layout } = require('./page_checks')
 
-const [, , url, forms, folder] = process.argv
+const [, , url, forms, folder, owner] = process.argv
 
 run(async () => {
   const { browser, page, errors } = await open()
@@ -32,6 +33,11 @@ run(async () => {
     if (driver === 'opcua') await page.getByRole('button', { name: 'Trust this certificate' }).click()
     await page.getByRole('cell', { name: /^good/ }).waitFor()
     await check(driver)
+  }
+  if (owner) {
+    await go(page, 'Devices')
+    await page.getByRole('row', { name: /online/ }).getByRole('cell', { name: new RegExp(owner) }).waitFor()
+    await check('owners')
   }
   console.log(JSON.stringify(errors))
   await browser.close()
