@@ -67,7 +67,7 @@ void inbox_put(const struct intake *in, int64_t due_unix_ms, tables_done_fn *don
     struct tables_request *r = tables_request_new();
     struct buffer          key = { 0 }, value = { 0 }, props = { 0 };
 
-    assert(intake_has_proved_sender(in));
+    assert(in->is_verified);
     if (intake_correlation_data(in).p)
         props_put_view(&props, PROP_CORRELATION_DATA, intake_correlation_data(in));
     number = max_u64(number + 1, 1000 * clock_unix_ms());
