@@ -39,12 +39,7 @@ void ctl_cluster_status(const struct ctl_request *r, struct ctl_reply *reply)
     json_t *nodes = inspect_nodes(r->broker);
 
     if (r->json) {
-        json_t *document = json_pack("{s:o, s:o}", "running_nodes", names(nodes, true), "stopped_nodes", names(nodes, false));
-        char   *text = json_dumps(document, JSON_INDENT(2));
-
-        buffer_printf(&reply->text, "%s\n", text);
-        free(text);
-        json_decref(document);
+        ctl_print_json(reply, json_pack("{s:o, s:o}", "running_nodes", names(nodes, true), "stopped_nodes", names(nodes, false)));
     } else {
         buffer_printf(&reply->text, "Cluster status: #{");
         print_names(&reply->text, "running_nodes", names(nodes, true));

@@ -22,6 +22,7 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/qsbr.h"
+#include "broker/lib/expr/json_text.h"
 
 /* The rows one thread has found. */
 struct rows {
@@ -42,13 +43,6 @@ struct inquiry {
     unsigned        waiting;
     struct rows     found;
 };
-
-static json_t *text(struct view v)
-{
-    json_t *j = json_stringn(v.len ? v.p : "", v.len);
-
-    return j ? j : json_string("");    /* not UTF-8: cannot come from a client */
-}
 
 static void add_row(struct rows *rows, json_t *row)
 {
@@ -163,7 +157,7 @@ static bool topic_row(const struct filter_entry *e, void *arg)
     struct topic_walk *walk = arg;
 
     if (!is_full(&walk->rows))
-        add_row(&walk->rows, json_pack("{s:o, s:s}", "topic", text(filter_entry_filter(e)), "node", walk->node));
+        add_row(&walk->rows, json_pack("{s:o, s:s}", "topic", json_text(filter_entry_filter(e)), "node", walk->node));
     return true;
 }
 
@@ -183,7 +177,7 @@ static void exclusive_row(void *arg, struct view filter, struct view client_id)
     struct rows *rows = arg;
 
     if (!is_full(rows))
-        add_row(rows, json_pack("{s:o, s:o}", "topic", text(filter), "clientid", text(client_id)));
+        add_row(rows, json_pack("{s:o, s:o}", "topic", json_text(filter), "clientid", json_text(client_id)));
 }
 
 json_t *inspect_exclusive(void)

@@ -12,6 +12,7 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/auth_data.h"
+#include "broker/lib/base/pem.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
 #include "conf/settings/conf.h"
@@ -283,11 +284,6 @@ static bool is_running(struct call *c, const char *id)
     return runs;
 }
 
-static bool is_pem(const char *text)
-{
-    return strstr(text, "-----BEGIN ") != NULL;
-}
-
 /* The zone takes the user name and the client ID from the certificate, because the listener checks no password. */
 static json_t *zone_settings(void)
 {
@@ -324,9 +320,9 @@ static bool has_needed_files(struct call *c, const struct conf_listener *open, b
 {
     bool borrows_pair = open && !open->ssl_options.managed_certs && !*open->ssl_options.password &&
                         !json_object_get(c->body, "certificate") && !json_object_get(c->body, "private_key");
-    bool has_pair = is_pem(call_string(c, "certificate", "")) && is_pem(call_string(c, "private_key", ""));
+    bool has_pair = pem_is_text(call_string(c, "certificate", "")) && pem_is_text(call_string(c, "private_key", ""));
 
-    if (is_pem(call_string(c, "client_ca", "")) && (has_pair || borrows_pair))
+    if (pem_is_text(call_string(c, "client_ca", "")) && (has_pair || borrows_pair))
         return true;
     reply_error(c, 400, "BAD_REQUEST", "%sGive the clients' CA%s, in PEM format" FILE_OPTIONS,
                 has_files ? "" : "The broker does not log clients in by certificate yet. ",

@@ -128,7 +128,7 @@ void diagnosis_say_refusal(struct diagnosis *d, enum finding finding, const char
     finding = diagnosis_is_recent(time_ms) ? finding : NOT_INVOLVED;
     if (json_array_size(d->steps[d->stage]) < REFUSALS_SHOWN || finding > d->worst[d->stage])
         diagnosis_say(d, finding, page, time_ms, "%s: %s %s (count %lld since %s)", what, json_text_at(row, "event"),
-                      json_text_at(row, "details"), diagnosis_number(row, "count"), json_text_at(row, "first_time"));
+                      json_text_at(row, "details"), json_integer_at(row, "count"), json_text_at(row, "first_time"));
 }
 
 json_t *diagnosis_refusals(struct diagnosis *d, const char *stage, const char *key, const char *value)

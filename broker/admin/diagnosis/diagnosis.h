@@ -80,11 +80,6 @@ MUST_USE bool diagnosis_concerns(const struct diagnosis *d, const json_t *refusa
 /* The recent refusals of a stage whose `key` is `value`; valid until the diagnosis ends. */
 json_t *diagnosis_refusals(struct diagnosis *d, const char *stage, const char *key, const char *value);
 
-/* 0: the object has no such number, or time. */
-static inline long long diagnosis_number(const json_t *object, const char *key)
-{
-    return json_integer_value(json_object_get(object, key));
-}
 static inline bool diagnosis_has(const json_t *object, const char *key, const char *text)
 {
     return strcmp(json_text_at(object, key), text) == 0;

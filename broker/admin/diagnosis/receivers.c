@@ -65,7 +65,7 @@ static void add_receiver(struct diagnosis *d, enum stage_id stage, const struct 
 
 static uint64_t time_of_age(const json_t *object, const char *key, uint64_t now_ms)
 {
-    return json_object_get(object, key) ? now_ms - (uint64_t)diagnosis_number(object, key) : 0;
+    return json_object_get(object, key) ? now_ms - (uint64_t)json_integer_at(object, key) : 0;
 }
 
 /* The reasons of recent refusals whose `key` is `value`; NULL: there are none. */
@@ -86,8 +86,8 @@ static void add_stored_backlog(struct diagnosis *d, const char *filter, struct r
     size_t    i;
 
     json_array_foreach(shards, i, row) {
-        messages += diagnosis_number(row, "messages");
-        since_ms = min_u64(since_ms, asked_ms - (uint64_t)diagnosis_number(row, "age_s") * 1000);
+        messages += json_integer_at(row, "messages");
+        since_ms = min_u64(since_ms, asked_ms - (uint64_t)json_integer_at(row, "age_s") * 1000);
     }
     if (view_starts_with(view_of(filter), VIEW("$share/")) && messages > r->waiting) {
         r->waiting = messages;
@@ -105,7 +105,7 @@ static bool has_missed(const struct diagnosis *d, const struct traced_message *m
                        const json_t *sub)
 {
     bool is_retained = !m->via && d->retained_ms + DIAGNOSIS_SLACK_MS >= m->seen_ms;
-    bool takes_retained = diagnosis_number(sub, "rh") != 2 && *json_text_at(sub, "topic") != '$';
+    bool takes_retained = json_integer_at(sub, "rh") != 2 && *json_text_at(sub, "topic") != '$';
 
     return diagnosis_time_ms(client, "created_at") > m->latest_ms && !(is_retained && takes_retained);
 }
@@ -126,15 +126,15 @@ static void follow_client(struct diagnosis *d, const struct traced_message *m, c
     const json_t   *client = diagnosis_get(d, "/clients/%s", DIAGNOSIS_ESCAPED(d, id));
     const char     *misuse = recent_reasons(d, "session", "clientid", id);
     const json_t   *sub = *m->topic ? json_array_get(subs, 0) : NULL;
-    bool            skips_own = diagnosis_number(sub, "nl") && strcmp(id, m->publisher) == 0;
-    long long       sent = diagnosis_number(client, "send_msg"), inflight = diagnosis_number(client, "inflight_cnt");
-    long long       queued = diagnosis_number(client, "mqueue_len") + diagnosis_number(client, "mailbox_len");
+    bool            skips_own = json_integer_at(sub, "nl") && strcmp(id, m->publisher) == 0;
+    long long       sent = json_integer_at(client, "send_msg"), inflight = json_integer_at(client, "inflight_cnt");
+    long long       queued = json_integer_at(client, "mqueue_len") + json_integer_at(client, "mailbox_len");
     struct receiver r = { "subscriber",
                           id,
                           diagnosis_page(d, "clients/", id),
                           .delivered = sent > inflight ? sent - inflight : 0,
                           .waiting = queued + inflight,
-                          .lost = diagnosis_number(client, "send_msg.dropped"),
+                          .lost = json_integer_at(client, "send_msg.dropped"),
                           .delivered_ms = time_of_age(client, "last_sent_age_ms", clock_unix_ms()),
                           .waiting_since_ms = time_of_age(client, "backlog_age_ms", asked_ms),
                           .loss = recent_reasons(d, "delivery", "clientid", id),
@@ -179,7 +179,7 @@ static void follow_collection(struct diagnosis *d, const struct traced_message *
     const char     *word = collection_kind_name(kind), *name = json_text_at(one, "name");
     const json_t   *stats = diagnosis_get(d, "/%s/%s/metrics", word, DIAGNOSIS_ESCAPED(d, name));
     struct receiver r = { word, name, diagnosis_page(d, DIAGNOSIS_TEXT(d, "%ss/", word), name),
-                          .delivered = diagnosis_number(stats, "stored") };
+                          .delivered = json_integer_at(stats, "stored") };
 
     if (kind == COLLECTION_STREAM) {
         r.delivered_ms = diagnosis_time_ms(stats, "newest_at");
@@ -189,11 +189,11 @@ static void follow_collection(struct diagnosis *d, const struct traced_message *
         if (strcmp(name, REPAIR_STREAM) == 0) /* the broker's own copy is no delivery */
             return;
     } else {
-        r.waiting = diagnosis_number(stats, "messages");
+        r.waiting = json_integer_at(stats, "messages");
         r.waiting_since_ms = diagnosis_time_ms(stats, "oldest_at");
-        r.lost = diagnosis_number(stats, "dead_letters") + diagnosis_number(stats, "dropped");
+        r.lost = json_integer_at(stats, "dead_letters") + json_integer_at(stats, "dropped");
         if (r.lost > 0)
-            r.loss = DIAGNOSIS_TEXT(d, "%lld by its limits, the rest dead letters", diagnosis_number(stats, "dropped"));
+            r.loss = DIAGNOSIS_TEXT(d, "%lld by its limits, the rest dead letters", json_integer_at(stats, "dropped"));
         r.delivered -= r.waiting + r.lost;
         r.delivered_ms = r.delivered > 0 ? diagnosis_time_ms(stats, "last_done_at") : 0;
     }
@@ -223,11 +223,11 @@ static void follow_peer(struct diagnosis *d, const struct traced_message *m, con
     json_t         *lane = json_object_get(diagnosis_get(d, "/%s", r.page), json_text_at(peer, "outbound")), *count;
     const char     *reason;
 
-    r.delivered = diagnosis_number(lane, "messages");
-    r.delivered_ms = (uint64_t)diagnosis_number(lane, "last_delivery_ms");
+    r.delivered = json_integer_at(lane, "messages");
+    r.delivered_ms = (uint64_t)json_integer_at(lane, "last_delivery_ms");
     r.is_unproven = r.delivered_ms < m->seen_ms;
-    r.waiting = diagnosis_number(lane, "backlog_messages");
-    r.waiting_since_ms = (uint64_t)diagnosis_number(lane, "oldest_ms");
+    r.waiting = json_integer_at(lane, "backlog_messages");
+    r.waiting_since_ms = (uint64_t)json_integer_at(lane, "oldest_ms");
     r.loss = recent_reasons(d, "delivery", "clientid", r.name);
     r.fault = diagnosis_has(peer, "state", "connected") ? NULL : "is not connected";
     json_object_foreach(json_object_get(lane, "dropped"), reason, count)
@@ -258,9 +258,9 @@ void diagnosis_follow_action(struct diagnosis *d, const struct traced_message *m
     struct receiver r = { "action",
                           id,
                           diagnosis_page(d, "connectors/actions/", id),
-                          .delivered = diagnosis_number(sums, "success"),
-                          .waiting = diagnosis_number(sums, "queuing"),
-                          .lost = diagnosis_number(sums, "failed_records") + diagnosis_number(sums, "dropped"),
+                          .delivered = json_integer_at(sums, "success"),
+                          .waiting = json_integer_at(sums, "queuing"),
+                          .lost = json_integer_at(sums, "failed_records") + json_integer_at(sums, "dropped"),
                           .waiting_since_ms = asked_ms,
                           .aggregates = diagnosis_has(json_object_get(action, "parameters"), "mode", "aggregated") };
     json_t         *drops = diagnosis_refusals(d, "action", "clientid", id), *node, *drop;
@@ -272,8 +272,8 @@ void diagnosis_follow_action(struct diagnosis *d, const struct traced_message *m
     }
     if (r.lost > 0)
         r.loss = DIAGNOSIS_TEXT(d, "%lld by a full queue, %lld expired, %lld in `ctl actions dead-letters %s`",
-                                diagnosis_number(sums, "dropped.queue_full"), diagnosis_number(sums, "dropped.expired"),
-                                diagnosis_number(sums, "failed_records"), id);
+                                json_integer_at(sums, "dropped.queue_full"), json_integer_at(sums, "dropped.expired"),
+                                json_integer_at(sums, "failed_records"), id);
     r.fault = action_outage(d, action);
     r.fault_stops = r.fault != NULL;
     if (!r.fault && *json_text_at(action, "status_reason"))
@@ -323,7 +323,7 @@ static void walk_receivers(struct diagnosis *d)
         d->steps[i] = diagnosis_keep(d, json_array());
     if (*d->topic)
         diagnosis_follow_topic(d, &d->message);
-    else if (diagnosis_number(d->client, "subscriptions_cnt") > 0)
+    else if (json_integer_at(d->client, "subscriptions_cnt") > 0)
         follow_client(d, &(struct traced_message){ .topic = "" }, d->client_id, diagnosis_get(d, "/clients/%s/subscriptions", DIAGNOSIS_ESCAPED(d, d->client_id)));
     for (size_t i = 0; i < json_array_size(d->client_topics); i++) {
         struct traced_message m = diagnosis_message_of(d, json_array_get(d->client_topics, i));

@@ -110,8 +110,8 @@ static struct traced_message judge_rule(struct diagnosis *d, const json_t *rule,
 {
     const char   *id = json_text_at(rule, "id"), *page = diagnosis_page(d, "rules/", id);
     const json_t *sums = json_object_get(diagnosis_get(d, "/%s/metrics", page), "metrics");
-    long long     passed = diagnosis_number(sums, "passed");
-    bool          discards = diagnosis_number(sums, "failed.no_result") > 0;
+    long long     passed = json_integer_at(sums, "passed");
+    bool          discards = json_integer_at(sums, "failed.no_result") > 0;
     const json_t *results = discards && passed > 0 ? results_of(d, rule, &m) : NULL;
     bool          is_enabled = json_is_true(json_object_get(rule, "enable"));
     bool          is_newer = diagnosis_time_ms(rule, "last_modified_at") > m.latest_ms;
@@ -126,7 +126,7 @@ static struct traced_message judge_rule(struct diagnosis *d, const json_t *rule,
         diagnosis_say(d, NOT_INVOLVED, page, 0, "The rule %s gives no result for the latest message.", id);
     else
         diagnosis_say(d, m.seen_ms ? PASSES : UNKNOWN, page, m.seen_ms, "The rule %s has passed %lld of %lld messages.",
-                      id, passed, diagnosis_number(sums, "matched"));
+                      id, passed, json_integer_at(sums, "matched"));
     say_unfilled(d, id, page);
     m.publisher = id;
     m.via = diagnosis_keep(d, m.via ? json_copy(m.via) : json_array());

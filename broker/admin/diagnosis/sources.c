@@ -23,7 +23,7 @@ static void judge_device(struct diagnosis *d, const json_t *device, const char *
         return;
     tags = *site ? NULL : json_object_get(diagnosis_get(d, "/devices/%s", DIAGNOSIS_ESCAPED(d, name)), "tags");
     for (size_t i = 0; i < json_array_size(tags); i++)
-        seen_ms = max_u64(seen_ms, (uint64_t)diagnosis_number(json_array_get(tags, i), "received"));
+        seen_ms = max_u64(seen_ms, (uint64_t)json_integer_at(json_array_get(tags, i), "received"));
     d->is_source_device |= has_topic && strcmp(name, d->name) == 0;
     d->has_named_device |= strcmp(name, d->device) == 0;
     if (diagnosis_has(device, "state", "unknown"))
@@ -31,8 +31,8 @@ static void judge_device(struct diagnosis *d, const json_t *device, const char *
     else if (!diagnosis_has(device, "state", "online"))
         diagnosis_say(d, STOPS, page, seen_ms, "%s is %s%s%s", who, json_text_at(device, "state"), *why ? ": " : ".",
                       why);
-    else if (diagnosis_number(device, "bad_tags") > 0)
-        diagnosis_say(d, DOUBTFUL, page, seen_ms, "%s has bad tags: %lld.", who, diagnosis_number(device, "bad_tags"));
+    else if (json_integer_at(device, "bad_tags") > 0)
+        diagnosis_say(d, DOUBTFUL, page, seen_ms, "%s has bad tags: %lld.", who, json_integer_at(device, "bad_tags"));
     else if (*d->topic && strcmp(name, d->device) == 0 && !has_topic)
         diagnosis_say(d, UNKNOWN, page, seen_ms, "Nothing shows that the device %s publishes this topic.", name);
     else
@@ -49,7 +49,7 @@ void diagnose_devices(struct diagnosis *d)
         judge_device(d, device, "devices", "");
     json_array_foreach(*d->device || (*d->name && !d->client) ? d->peers : NULL, i, site) {
         const char *name = json_text_at(site, "name");
-        bool        has_devices = diagnosis_number(json_object_get(site, "health"), "device_count") > 0;
+        bool        has_devices = json_integer_at(json_object_get(site, "health"), "device_count") > 0;
 
         if (!has_devices || (*d->topic && !diagnosis_carries(site, "inbound", d->topic)))
             continue;
@@ -114,7 +114,7 @@ void diagnose_login(struct diagnosis *d)
 
     if (is_connected(d)) {
         diagnosis_say(d, PASSES, page, 0, "%s is connected, and has published %lld messages.", d->client_id,
-                      diagnosis_number(d->client, "recv_msg"));
+                      json_integer_at(d->client, "recv_msg"));
     } else if (diagnosis_has(latest, "stage", "login")) {
         (void)say_refusals(d, "login", STOPS, "refusals", "The client was refused");
     } else if (d->client) {
@@ -206,7 +206,7 @@ void diagnose_session(struct diagnosis *d)
         strcmp(d->message.publisher, d->client_id) == 0)
         return;
     filters = diagnosis_get(d, "/clients/%s/subscriptions", DIAGNOSIS_ESCAPED(d, d->client_id));
-    if (json_array_size(filters) > 0 && diagnosis_number(d->client, "recv_msg") == 0)
+    if (json_array_size(filters) > 0 && json_integer_at(d->client, "recv_msg") == 0)
         diagnosis_say(d, DOUBTFUL, "subscriptions", 0, "No filter of %s matches this topic. It subscribes to %s.",
                       d->client_id, diagnosis_listed(d, filters, "topic"));
     else
@@ -221,12 +221,12 @@ struct traced_message diagnosis_message_of(struct diagnosis *d, const json_t *ro
 {
     struct traced_message m = { .topic = *d->topic ? d->topic : json_text_at(row, "topic"),
                                 .publisher = json_text_at(row, "clientid"),
-                                .seen_ms = (uint64_t)diagnosis_number(row, "seen_ms") };
+                                .seen_ms = (uint64_t)json_integer_at(row, "seen_ms") };
     struct buffer         bytes = { 0 };
 
-    m.latest_ms = m.seen_ms + (uint64_t)diagnosis_number(row, "request_ms") + 1000; /* some ages are whole seconds */
+    m.latest_ms = m.seen_ms + (uint64_t)json_integer_at(row, "request_ms") + 1000; /* some ages are whole seconds */
     if (row && base64_read(json_view_at(row, "payload"), &bytes) &&
-        buffer_len(&bytes) >= (size_t)diagnosis_number(row, "payload_bytes"))
+        buffer_len(&bytes) >= (size_t)json_integer_at(row, "payload_bytes"))
         m.payload =
             diagnosis_keep(d, json_stringn(buffer_len(&bytes) > 0 ? buffer_view(&bytes).p : "", buffer_len(&bytes)));
     buffer_fini(&bytes);
@@ -245,7 +245,7 @@ static json_t *watch_for_messages(struct diagnosis *d, uint64_t wait_ms)
         json_t    *answer = diagnosis_get(d, "/topic_explorer?topic=%s&detail=%s", filter, filter);
 
         json_array_foreach(json_object_get(answer, "data"), i, row) {
-            (void)json_object_set_new(row, "seen_ms", json_integer(asked_ms - diagnosis_number(row, "age_ms")));
+            (void)json_object_set_new(row, "seen_ms", json_integer(asked_ms - json_integer_at(row, "age_ms")));
             (void)json_object_set_new(row, "request_ms", json_integer((json_int_t)clock_unix_ms() - asked_ms));
             if (*d->topic || diagnosis_has(row, "clientid", d->client_id))
                 (void)json_array_append(found, row);
@@ -262,7 +262,7 @@ void diagnosis_find_message(struct diagnosis *d)
     json_t *retained, *live;
 
     if (!*d->topic) {
-        if (is_connected(d) && diagnosis_number(d->client, "recv_msg") > 0)
+        if (is_connected(d) && json_integer_at(d->client, "recv_msg") > 0)
             d->client_topics = watch_for_messages(d, d->wait_ms);
         return;
     }
@@ -314,12 +314,12 @@ static void judge_carrier(struct diagnosis *d, const json_t *peer, const char *w
     json_t *refusals =
         json_array_size(json_object_get(peer, "functions")) ? diagnosis_get(d, "/%s/refusals", page) : NULL;
     bool      sends_topic = !*d->topic || diagnosis_carries(peer, "inbound", d->topic);
-    long long gaps = sends_topic ? diagnosis_number(json_object_get(peer, json_text_at(peer, "inbound")), "gaps") : 0;
+    long long gaps = sends_topic ? json_integer_at(json_object_get(peer, json_text_at(peer, "inbound")), "gaps") : 0;
     json_t   *row;
     size_t    i;
 
     if (!diagnosis_has(peer, "state", "connected"))
-        diagnosis_say(d, DOUBTFUL, page, (uint64_t)diagnosis_number(peer, "last_seen_ms"),
+        diagnosis_say(d, DOUBTFUL, page, (uint64_t)json_integer_at(peer, "last_seen_ms"),
                       "%s is %s (%s); messages that cross it wait.", who, json_text_at(peer, "state"),
                       *json_text_at(peer, "reason") ? json_text_at(peer, "reason") : "no answer");
     else if (*d->topic || gaps > 0)
@@ -339,7 +339,7 @@ static void judge_mismatch(struct diagnosis *d, const json_t *peer, const char *
     if (diagnosis_covers(sent, d->topic))
         diagnosis_say(d, STOPS, page, 0, "%s is outside the grant of %s (%s).", d->topic, json_text_at(peer, "name"),
                       diagnosis_listed(d, granted, NULL));
-    else if (is_link || (diagnosis_covers(granted, d->topic) && diagnosis_number(peer, "connects") > 0))
+    else if (is_link || (diagnosis_covers(granted, d->topic) && json_integer_at(peer, "connects") > 0))
         diagnosis_say(d, is_link && json_array_size(d->receivers) > 0 ? NOT_INVOLVED : STOPS, page, 0,
                       "%s does not carry this topic; its up is %s, and its down is %s.", who,
                       diagnosis_listed(d, sent, NULL), diagnosis_listed(d, filters_of(peer, "filters", "down"), NULL));

@@ -28,6 +28,7 @@
 #include "broker/inspect/inspect.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/name_map.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/store/node_state.h"
 
 enum {
@@ -61,11 +62,6 @@ static bool lasts(struct name_map *now, const char *alarm, bool wrong, unsigned 
     if (wrong)
         (void)name_map_put(now, view_of(alarm));
     return wrong && name_map_get(&seen.seconds, view_of(alarm)) + 1 >= patience_s;
-}
-
-static json_int_t number(const json_t *row, const char *key)
-{
-    return json_integer_value(json_object_get(row, key));
 }
 
 static bool has_shards(const json_t *row)
@@ -114,8 +110,8 @@ static struct cores count_cores(const json_t *rows, unsigned replicas)
 
 static void watch_groups(struct name_map *now, const json_t *nodes, const struct cores *cores)
 {
-    json_int_t  leaderless = number(nodes, "leaderless");
-    json_int_t  short_of_voters = number(nodes, "short_of_voters") - leaderless;
+    json_int_t  leaderless = json_integer_at(nodes, "leaderless");
+    json_int_t  short_of_voters = json_integer_at(nodes, "short_of_voters") - leaderless;
     const char *problem = json_string_value(json_object_get(nodes, "problem"));
 
     if (lasts(now, "cluster_no_quorum", leaderless > 0, QUORUM_S))
@@ -138,7 +134,7 @@ static void watch_node(struct name_map *now, const json_t *row, json_int_t neede
 {
     const char *node = json_string_value(json_object_get(row, "node"));
     bool        up = json_is_true(json_object_get(row, "running"));
-    json_int_t  clock_ms = number(row, "clock_skew_ms");
+    json_int_t  clock_ms = json_integer_at(row, "clock_skew_ms");
     const char *fault_reason = json_string_value(json_object_get(row, "fault_reason"));
     bool        is_spare = has_stopped_in_order(row) && (!has_shards(row) || cores->running + cores->failed >= cores->needed);
     bool        has_withdrawn = fault_reason && json_is_true(json_object_get(row, "withdrawn"));
@@ -149,15 +145,18 @@ static void watch_node(struct name_map *now, const json_t *row, json_int_t neede
         (void)alarm_activate(alarm, json_pack("{s:s}", "node", node), "node %s %s%s", node,
                              has_withdrawn ? "has withdrawn: " : "does not answer", has_withdrawn ? fault_reason : "");
     (void)snprintf(alarm, sizeof(alarm), "cluster_node_behind/%s", node);
-    if (lasts(now, alarm, up && has_shards(row) && !is_leaving(row) && number(row, "applied") < needed, BEHIND_S))
-        (void)alarm_activate(alarm, json_pack("{s:s, s:I}", "node", node, "entries", needed - number(row, "applied")),
+    if (lasts(now, alarm, up && has_shards(row) && !is_leaving(row) && json_integer_at(row, "applied") < needed,
+              BEHIND_S))
+        (void)alarm_activate(alarm,
+                             json_pack("{s:s, s:I}", "node", node, "entries", needed - json_integer_at(row, "applied")),
                              "node %s is behind by more than %d s", node, BEHIND_S);
     (void)snprintf(alarm, sizeof(alarm), "cluster_node_unhealthy/%s", node);
     if (lasts(now, alarm, fault_reason != NULL, UNHEALTHY_S))
         (void)alarm_activate(alarm, json_pack("{s:s, s:O?}", "node", node, "faults", json_object_get(row, "faults")),
                              "node %s is unhealthy: %s", node, fault_reason);
     (void)snprintf(alarm, sizeof(alarm), "cluster_clock_skew/%s", node);
-    if (lasts(now, alarm, up && llabs(clock_ms) > CLOCK_MS && number(row, "round_trip_us") < ROUND_TRIP_US, CLOCK_S))
+    if (lasts(now, alarm, up && llabs(clock_ms) > CLOCK_MS && json_integer_at(row, "round_trip_us") < ROUND_TRIP_US,
+              CLOCK_S))
         (void)alarm_activate(alarm, json_pack("{s:s, s:I}", "node", node, "clock_ms", clock_ms),
                              "the clock of node %s differs from the cluster's time by %lld ms", node,
                              (long long)clock_ms);
@@ -176,9 +175,9 @@ static bool is_uneven(const json_t *rows, json_int_t *most)
             is_leaving(row) || json_object_get(row, "fault_reason"))
             return false;    /* the others lead for it */
         nodes += has_shards(row);
-        all += number(row, "leads");
-        if (number(row, "leads") > *most)
-            *most = number(row, "leads");
+        all += json_integer_at(row, "leads");
+        if (json_integer_at(row, "leads") > *most)
+            *most = json_integer_at(row, "leads");
     }
     return nodes > 0 && 2 * *most > 4 + 3 * all / nodes;    /* half more than its share, and two */
 }
@@ -187,8 +186,9 @@ static bool is_uneven(const json_t *rows, json_int_t *most)
  * however the other shards are placed. */
 static void watch_shard_load(struct name_map *now, const json_t *nodes, const struct cores *cores, unsigned replicas)
 {
-    json_int_t percent = number(nodes, "busiest_shard_percent"), rate = number(nodes, "busiest_shard_rate");
-    json_int_t shard = number(nodes, "busiest_shard");
+    json_int_t percent = json_integer_at(nodes, "busiest_shard_percent"),
+               rate = json_integer_at(nodes, "busiest_shard_rate");
+    json_int_t shard = json_integer_at(nodes, "busiest_shard");
     bool       dominates = replicas > 0 && rate >= DOMINATES_RATE && percent >= DOMINATES_PERCENT &&
                      percent * cores->running > 100 * (json_int_t)replicas;
 
@@ -238,8 +238,8 @@ static json_int_t needed_by_now(const json_t *rows, const struct cores *cores, u
 
     seen.applied[seen.at] = 0;
     json_array_foreach(rows, i, row) {
-        if (number(row, "applied") > seen.applied[seen.at])
-            seen.applied[seen.at] = number(row, "applied");
+        if (json_integer_at(row, "applied") > seen.applied[seen.at])
+            seen.applied[seen.at] = json_integer_at(row, "applied");
     }
     seen.at = (seen.at + 1) % BEHIND_S;
     return needed;
