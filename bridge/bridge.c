@@ -9,6 +9,7 @@
 #include "bridge/azure/log_feed.h"
 #include "bridge/data_path_alarms.h"
 #include "bridge/delivery/connector.h"
+#include "bridge/edge_node/edge_node.h"
 #include "bridge/integration.h"
 #include "bridge/queue/exactly_once.h"
 #include "bridge/queue/handover.h"
@@ -313,6 +314,7 @@ void bridge_start(struct broker *b)
     hook_add_message_judged(gates_pass);
     hook_add_message_judged(record_budget_admit);
     sparkplug_start(b);
+    edge_node_start();
     hook_add_message_published(on_published);
     hook_add_message_withheld(on_withheld);
     hook_add_client_connected(on_connected);

@@ -5,6 +5,7 @@
 #include "bridge/bridge.h"
 #include "bridge/connector_files.h"
 #include "bridge/delivery/conduit.h"
+#include "bridge/edge_node/edge_node.h"
 #include "bridge/lookup_admin.h"
 #include "bridge/rules/rule_review.h"
 #include "broker/lib/base/log.h"
@@ -164,6 +165,7 @@ void bridge_find_invalid(struct conf *conf, struct conf_report *report)
 {
     each_entry(conf, inspect_keys, report);
     each_entry(conf, check_fallback_references, report);
+    edge_node_find_invalid(conf, report);
     for (size_t i = 0; i < conf->rule_engine.rules_count; i++)
         check_action_references(conf, &conf->rule_engine.rules[i], report);
 }

@@ -6,6 +6,7 @@
 
 #include "bridge/delivery/receiver.h"
 #include "bridge/delivery/sender.h"
+#include "bridge/edge_node/edge_node.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
@@ -43,12 +44,24 @@ static struct sink *sink_of_entry(const struct integration_entry *e)
     return s;
 }
 
+static bool is_edge_node(const struct conf *conf, const struct integration_entry *e)
+{
+    return e->value == conf->sparkplug.edge_node;
+}
+
+static struct conduit *new_conduit(struct conf *conf, const struct integration_entry *e, const char *node,
+                                   struct buffer *why)
+{
+    return is_edge_node(conf, e) ? edge_node_new_conduit(conf, node, why)
+                                 : conduit_new(e->role, e->type, e->name, e->value, conf, node, why);
+}
+
 static void make_link(struct broker *b, struct conf *conf, struct integration_entry *e)
 {
     struct buffer why;
 
     buffer_init(&why);
-    e->link = conduit_new(e->role, e->type, e->name, e->value, conf, b->node_name, &why);
+    e->link = new_conduit(conf, e, b->node_name, &why);
     if (!e->link) {
         e->wrong = mem_strndup(buffer_view(&why));
         log_error(NULL, "integration_settings_wrong in=%s.%s.%s line=%u reason=\"%s\"", conduit_roots[e->role], e->type,
@@ -88,8 +101,11 @@ static void set_up_sink_without_link(struct sink *s, const struct conf *conf, co
     struct conf_section      options = { 0 };
     struct buffer            why = { 0 };
 
-    if (conf_section_read(conduit_options_schema(), conf, value, &options, &why) == ST_OK)
+    if (conf_section_read(conduit_options_schema(), conf, value, &options, &why) == ST_OK) {
+        if (is_edge_node(conf, e))
+            edge_node_limit_queue(conf, options.settings);
         set_queue_limits(s, options.settings, 0);
+    }
     atomic_store(&s->may_replicate, wants_replication(e));
     conf_section_free(&options);
     buffer_fini(&why);
@@ -137,16 +153,21 @@ static void start(struct broker *b, struct integration_entry *e)
 
 /* ---- all ---- */
 
+static void add_entry(struct entries *all, enum conduit_role role, const char *type, const char *name,
+                      const struct conf_value *value)
+{
+    all->items = mem_realloc(all->items, (all->count + 1) * sizeof(*all->items));
+    all->items[all->count++] = (struct integration_entry){ .role = role,
+                                                           .type = mem_strdup(type),
+                                                           .name = mem_strdup(name),
+                                                           .value = value,
+                                                           .enable = conduit_entry_is_enabled(value) };
+}
+
 static void add_of_type(struct entries *all, enum conduit_role role, const char *type, const struct conf_value *names)
 {
-    for (uint32_t i = 0; names->type == CONF_V_OBJECT && i < names->count; i++) {
-        all->items = mem_realloc(all->items, (all->count + 1) * sizeof(*all->items));
-        all->items[all->count++] = (struct integration_entry){ .role = role,
-                                                               .type = mem_strdup(type),
-                                                               .name = mem_strdup(names->keys[i]),
-                                                               .value = names->items[i],
-                                                               .enable = conduit_entry_is_enabled(names->items[i]) };
-    }
+    for (uint32_t i = 0; names->type == CONF_V_OBJECT && i < names->count; i++)
+        add_entry(all, role, type, names->keys[i], names->items[i]);
 }
 
 static struct entries read_entries(struct conf *conf)
@@ -157,6 +178,8 @@ static struct entries read_entries(struct conf *conf)
     for (unsigned role = 0; role < CONDUIT_ROLES; role++)
         for (uint32_t i = 0; roots[role] && roots[role]->type == CONF_V_OBJECT && i < roots[role]->count; i++)
             add_of_type(&all, (enum conduit_role)role, roots[role]->keys[i], roots[role]->items[i]);
+    if (conf->sparkplug.edge_node)
+        add_entry(&all, CONDUIT_ACTION, EDGE_NODE_TYPE, EDGE_NODE_NAME, conf->sparkplug.edge_node);
     return all;
 }
 
@@ -243,8 +266,8 @@ void integration_check(struct conf *conf, void (*wrong)(void *arg, const char *k
         char                      key[400];
 
         buffer_init(&why);
-        if (e->enable)
-            e->link = conduit_new(e->role, e->type, e->name, e->value, conf, "", &why);
+        if (e->enable && !is_edge_node(conf, e)) /* bridge_find_invalid() checks that */
+            e->link = new_conduit(conf, e, "", &why);
         if (buffer_len(&why) && !is_wrong_already(e, buffer_view(&why))) {
             buffer_append(&why, "", 1);
             (void)snprintf(key, sizeof(key), "%s.%s.%s", conduit_roots[e->role], e->type, e->name);

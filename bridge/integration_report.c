@@ -73,7 +73,7 @@ static void add_user(void *arg, const struct integration_entry *e)
     const struct users      *u = arg;
     const struct conf_value *connector = conf_value_get(e->value, VIEW("connector"));
 
-    if (strcmp(e->type, u->connector->type) == 0 && conf_value_is_scalar(connector) &&
+    if (strcmp(e->link ? e->link->type->name : e->type, u->connector->type) == 0 && conf_value_is_scalar(connector) &&
         strcmp(connector->text, u->connector->name) == 0)
         (void)json_array_append_new(u->names, json_string(e->name));
 }

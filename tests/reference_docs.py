@@ -149,7 +149,8 @@ NESTED_SECTIONS = {
     "redis_parameters": (("redis",), "parameters"),
 }
 # Sections that several connector types use, and their keys.
-SHARED_SECTIONS = {"entra_settings": "entra", "key_vault_settings": "azure_key_vault", "fallback_action": "fallback_actions[]"}
+SHARED_SECTIONS = {"entra_settings": "entra", "key_vault_settings": "azure_key_vault", "fallback_action": "fallback_actions[]",
+                   "edge_settings": "sparkplug.edge_node"}
 # Sections below the parameters of an action or source: the connector types and the key.
 NESTED_PARAMETERS = {
     "blob_aggregation": (("azure_blob_storage", "azure_data_lake"), "aggregation"),

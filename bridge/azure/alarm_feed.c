@@ -430,7 +430,7 @@ void alarm_feed_start(struct broker *b)
     load_incidents();
     feed.started_ms = clock_monotonic_ms();
     feed.changes = json_array();
-    intake_set_alarms_server(answer_peer);
+    intake_set_server(INTAKE_ALARMS, answer_peer);
     hook_add_worker_started(on_worker_started);
     hook_add_worker_stopped(on_worker_stopped);
     hook_add_node_tick(on_node_tick);

@@ -146,16 +146,19 @@ static void encode_login(const struct attempt *a, const char *client_id, bool cl
     c.will.payload = view_of(mqtt_setting_text(s->will, "payload", ""));
     c.will.qos = (uint8_t)min_u32(mqtt_setting_number(s->will, "qos", 0), 2);
     c.will.retain = mqtt_setting_flag(s->will, "retain", false);
+    if (a->login->will_topic.len > 0)
+        c.will = (struct connect_will){ .present = true, .topic = a->login->will_topic, .payload = a->login->will_payload, .qos = 1 };
     buffer_init(&props);
     buffer_init(&will_props);
-    if (expiry_s)
+    if (expiry_s && a->login->will_topic.len == 0)
         props_put_u32(&props, PROP_SESSION_EXPIRY, expiry_s);
     if (a->login->provider && a->login->provider->auth_method.len > 0) {
         props_put_view(&props, PROP_AUTH_METHOD, a->login->provider->auth_method);
         props_put_view(&props, PROP_AUTH_DATA, a->login->provider->auth_data);
     }
     mqtt_properties_of_setting(s->connect_properties, PACKET_CONNECT, &props);
-    mqtt_properties_of_setting(conf_value_get(s->will, VIEW("properties")), PROPS_IN_WILL, &will_props);
+    if (a->login->will_topic.len == 0)
+        mqtt_properties_of_setting(conf_value_get(s->will, VIEW("properties")), PROPS_IN_WILL, &will_props);
     encode_connect(out, &c, buffer_view(&props), buffer_view(&will_props));
     buffer_fini(&props);
     buffer_fini(&will_props);
@@ -369,14 +372,16 @@ struct stream *mqtt_connect(const struct mqtt_login *login, struct mqtt_limits *
     struct stream *s = NULL;
 
     for (size_t i = 0; !s && i <= login->server->failover_servers.count && !server_is_given_up(); i++) {
+        size_t server = (login->first_server + i) % (login->server->failover_servers.count + 1);
+
         s = connect_to_server(&(struct attempt){ .login = login,
-                                                 .address = address_at(login->server, i),
+                                                 .address = address_at(login->server, server),
                                                  .limits = limits,
                                                  .in = in,
                                                  .bridge_bit = login->server->bridge_mode,
                                                  .error = error,
                                                  .error_size = error_size });
-        limits->server = (unsigned)i;
+        limits->server = (unsigned)server;
     }
     return s;
 }

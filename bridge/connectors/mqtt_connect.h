@@ -28,6 +28,8 @@ struct mqtt_login {
     uint64_t                  term;         /* not 0: other nodes may have used the session before this term */
     uint64_t                  timeout_ms;
     struct mqtt_provider     *provider;     /* or NULL */
+    unsigned                  first_server; /* the one to try first; it wraps around */
+    struct view               will_topic, will_payload; /* not empty: Sparkplug's will, at QoS 1, and no session expiry */
 };
 
 /* What the server's CONNACK allows. */

@@ -93,16 +93,17 @@ static bool read_sections(struct conduit *l, const struct conf_value *value, con
     if (l->role != CONDUIT_CONNECTOR) {
         const char *connector = conduit_common(l)->connector;
 
-        server = value_at(l->conf, CONDUIT_CONNECTOR, type, connector);
+        server = value_at(l->conf, CONDUIT_CONNECTOR, l->type->name, connector);
         if (!parameters) {
             buffer_printf(why, "%s has no %s", type, conduit_roots[l->role]);
             return false;
         }
-        if (!server) {
-            buffer_printf(why, "there is no connector %s:%s", type, connector);
+        if (!server && (*connector || !l->type->is_built_in)) {
+            buffer_printf(why, "there is no connector %s:%s", l->type->name, connector);
             return false;
         }
-        if (conf_section_read(parameters(), l->conf, conduit_common(l)->parameters, &l->parameters, why) != ST_OK)
+        if (conf_section_read(parameters(), l->conf, l->type->is_built_in ? value : conduit_common(l)->parameters,
+                              &l->parameters, why) != ST_OK)
             return false;
     }
     l->is_switched_off = !conduit_entry_is_enabled(server);
@@ -137,7 +138,6 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
                             struct conf *conf, const char *node, struct buffer *why)
 {
     const struct connector_type *t = connector_type_find(view_of(type));
-    struct conduit                 *l;
 
     if (!t) {
         buffer_printf(why, "connector type %s is not in this build; the types are", type);
@@ -145,7 +145,15 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
             buffer_printf(why, "%s %s", i ? "," : "", connector_types[i]->name);
         return NULL;
     }
-    l = mem_zalloc(sizeof(*l));
+    return conduit_new_of_type(t, role, type, name, value, conf, node, why);
+}
+
+struct conduit *conduit_new_of_type(const struct connector_type *t, enum conduit_role role, const char *type,
+                                    const char *name, const struct conf_value *value, struct conf *conf,
+                                    const char *node, struct buffer *why)
+{
+    struct conduit *l = mem_zalloc(sizeof(*l));
+
     (void)pthread_mutex_init(&l->_lock, NULL);
     l->role = role;
     l->type = t;
@@ -431,9 +439,10 @@ void conduit_rest(struct conduit *l)
 
 void conduit_check(struct conduit *l)
 {
-    char error[200] = "";
+    char     error[200] = "";
+    uint64_t interval_ms = l->type->poll_ms ? 0 : conduit_options(l)->health_check_interval;
 
-    if (!l->handle || clock_monotonic_ms() < l->_checked_ms + conduit_options(l)->health_check_interval)
+    if (!l->handle || clock_monotonic_ms() < l->_checked_ms + interval_ms)
         return;
     l->_checked_ms = clock_monotonic_ms();
     if (l->type->check(l->handle, error, sizeof(error)))

@@ -111,6 +111,10 @@ bool conduit_entry_is_enabled(const struct conf_value *entry);
 /* From the configuration; `value` is what stands there. NULL: `why` says what is wrong with the settings. */
 struct conduit *conduit_new(enum conduit_role role, const char *type, const char *name, const struct conf_value *value,
                             struct conf *conf, const char *node, struct buffer *why);
+/* The same for a type that connector_type_find() does not know. */
+struct conduit *conduit_new_of_type(const struct connector_type *t, enum conduit_role role, const char *type,
+                                    const char *name, const struct conf_value *value, struct conf *conf,
+                                    const char *node, struct buffer *why);
 /* run() returns when `stopping` is set. */
 MUST_USE bool conduit_start(struct conduit *l, void (*run)(struct conduit *l), void *owner);
 /* All of them are told before the first is waited for. */

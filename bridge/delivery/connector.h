@@ -140,6 +140,9 @@ struct connector_type {
     uint32_t        inflight;    /* resource_opts.inflight_window where nobody says anything */
     bool            is_local;    /* its target is on each node itself, so its queue is never replicated */
     bool            uses_rounds; /* after a refusal, each send() gets one record of that key at most: sender_order.c */
+    /* An action that a setting of its own makes. Its parameters stand beside `connector`, which is optional, and of the type `name`. */
+    bool            is_built_in;
+    uint32_t        poll_ms;     /* not 0: an idle action calls check() this often */
 
     /* False: the settings cannot work, and `why` says why. It connects to nothing. NULL: the schemas check everything. */
     bool (*validate)(const struct connector_place *p, struct buffer *why);

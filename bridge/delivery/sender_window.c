@@ -420,7 +420,7 @@ bool sender_fill(struct sender *s)
     if (!s->reading && !s->has_read)
         start_reading(s);
     if (!s->has_read)
-        conduit_wait(s->link, clock_monotonic_ms() + 1000);
+        conduit_wait(s->link, clock_monotonic_ms() + (s->link->type->poll_ms ? s->link->type->poll_ms : 1000));
     if (!s->has_read)
         return false;
     take_runs(s);

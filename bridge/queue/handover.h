@@ -35,12 +35,13 @@ bool handover_is_on(void);
  *                          READ      a request of queue_export.c, which has its own answer
  *                          COUNT     nothing; local_records.h has the answer
  *                          ALARMS    nothing; bridge/azure/alarm_feed.c answers with JSON
+ *                          SPARKPLUG a question of bridge/edge_node/reporter.c, which has its own answer
  * answer:   a byte, enum intake_answer; an empty one: nobody yet, or no longer
  */
-enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE, INTAKE_READ, INTAKE_COUNT, INTAKE_ALARMS };
+enum intake_question { INTAKE_HELLO = 1, INTAKE_RECORDS, INTAKE_ASIDE, INTAKE_READ, INTAKE_COUNT, INTAKE_ALARMS, INTAKE_SPARKPLUG, INTAKE_QUESTIONS };
 enum intake_answer { INTAKE_NOBODY, INTAKE_TAKEN, INTAKE_FULL };
 
-/* `serve` answers INTAKE_ALARMS; its context is the broker. Thread: main, before intake_start(). */
-void intake_set_alarms_server(node_serve_fn *serve);
+/* `serve` answers that question; its context is the broker. Thread: main, before intake_start(). */
+void intake_set_server(enum intake_question what, node_serve_fn *serve);
 void intake_start(struct broker *b);
 void intake_stop(struct broker *b);

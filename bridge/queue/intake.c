@@ -24,7 +24,7 @@ struct intake {
     char           bytes[];
 };
 
-static node_serve_fn *serve_alarms;
+static node_serve_fn *servers[INTAKE_QUESTIONS];
 
 static void answer(struct intake *i, enum intake_answer a)
 {
@@ -105,8 +105,8 @@ static void on_question(void *context, uint64_t from, uint64_t number, struct vi
         local_records_serve(b, from, number);
         return;
     }
-    if (what == INTAKE_ALARMS && serve_alarms) {
-        serve_alarms(b, from, number, view_skip(bytes, 1));
+    if (what < INTAKE_QUESTIONS && servers[what]) {
+        servers[what](b, from, number, view_skip(bytes, 1));
         return;
     }
     i = mem_alloc(sizeof(*i) + bytes.len);
@@ -122,9 +122,9 @@ static void on_question(void *context, uint64_t from, uint64_t number, struct vi
     }
 }
 
-void intake_set_alarms_server(node_serve_fn *serve)
+void intake_set_server(enum intake_question what, node_serve_fn *serve)
 {
-    serve_alarms = serve;
+    servers[what] = serve;
 }
 
 void intake_start(struct broker *b)

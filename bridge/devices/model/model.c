@@ -221,6 +221,11 @@ const struct reading *model_last_reading(const struct model *m, uint32_t tag)
     return s->has_reading && !s->is_masked ? &s->last.reading : NULL;
 }
 
+struct scaled model_published_reading(const struct model *m, uint32_t tag)
+{
+    return tag_state_repeated(m, &m->_tags[tag]);
+}
+
 uint32_t model_revised_period_ms(const struct model *m, uint32_t tag)
 {
     return m->_tags[tag].revised_period_ms;

@@ -16,6 +16,7 @@
 enum device_state { DEVICE_CONNECTING, DEVICE_ONLINE, DEVICE_OFFLINE };
 
 struct model;
+struct scaled;
 
 struct device_message {
     struct view topic, payload;
@@ -31,6 +32,9 @@ struct model_output {
     void (*state_changed)(void *arg, const struct model *m);
     /* A tag with is_handshake has a new last reading, changed or not. */
     void (*handshake_read)(const struct model *m, uint32_t tag, bool has_gap);
+    /* Optional, for a second form of the readings: one is published; all that is due now has been. */
+    void (*reading_sent)(const struct model *m, uint32_t tag, const struct scaled *s, bool is_heartbeat);
+    void (*pass_ended)(const struct model *m);
     void  *arg;
     size_t max_payload_bytes; /* a larger batch or block is divided */
     bool
@@ -90,6 +94,8 @@ MUST_USE bool model_write_reading(const struct model *m, uint32_t tag, struct bu
 static inline bool model_is_connected(const struct model *m) { return m->_is_connected; }
 /* Valid until the next cycle. NULL: there is none, or the device has been offline since. */
 const struct reading *model_last_reading(const struct model *m, uint32_t tag);
+/* As a heartbeat would repeat it; without a value if there is none yet. It is valid until the model changes. */
+struct scaled model_published_reading(const struct model *m, uint32_t tag);
 /* The period that the device has granted; 0: it has not said. */
 uint32_t model_revised_period_ms(const struct model *m, uint32_t tag);
 /* The first tag with a bad or doubted reading, and its reason. NULL: there is none. */

@@ -349,7 +349,8 @@ static void warn_of_denied_commands(const struct key_reader *r, const struct con
 static bool is_configured_link(const struct conf *conf, const char *name)
 {
     const struct conf_strings *sites = &conf->federation.accept.sites;
-    bool                       found = false;
+    const struct conf_value   *edge_connector = conf_value_get(conf->sparkplug.edge_node, VIEW("connector"));
+    bool                       found = conf_value_is_scalar(edge_connector) && strcmp(edge_connector->text, name) == 0;
 
     for (size_t i = 0; i < conf->federation.links_count; i++)
         found |= strcmp(conf->federation.links[i].name, name) == 0;

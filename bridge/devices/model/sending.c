@@ -97,6 +97,8 @@ void sending_end(struct model *m)
     send_batch(m, buffer_len(&m->_batch));
     buffer_release_if_empty(&m->_batch);
     buffer_release_if_empty(&m->_batched);
+    if (m->_output->pass_ended)
+        m->_output->pass_ended(m);
 }
 
 /* True: the reading that is being published shows the gap. A heartbeat has a value from before the gap, so like a bad
@@ -159,6 +161,8 @@ void sending_publish_tag(struct model *m, uint32_t tag, enum occasion occasion)
     bool              is_change = occasion == OCCASION_NEWS && s->is_live && !s->is_masked;
 
     order_after_outage(m, s, is_repeated || is_same_sample, &reading.reading);
+    if (m->_output->reading_sent)
+        m->_output->reading_sent(m, tag, &reading, is_repeated);
     buffer_append_view(out, m->settings->batch ? VIEW(",{\"tag\":") : VIEW("{"));
     if (m->settings->batch) {
         json_put_string(out, view_of(t->name));

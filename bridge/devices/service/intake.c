@@ -56,6 +56,7 @@ void intake_follow_devices(void)
         hook_watch_message_routed(service.count > 0);
     routes.is_watching = service.count > 0;
     publish_set_interceptor(service.count > 0 ? intercept_denied : NULL);
+    service.observer.devices_changed();
 }
 
 /* ---- on the service's worker ---- */
@@ -297,7 +298,7 @@ static bool intercept_denied(struct worker *w, struct publish_request *r, struct
     bool           denied;
 
     if (!is_for_service(r, m) || !is_command(message_topic(m)))
-        return false;
+        return service.observer.intercept(w, r, m);
     in = new_intake(w, r, m, true);
     in->is_withheld = denied = is_denied(in);
     in->is_resent = r && r->again;
@@ -323,20 +324,37 @@ static void on_routed(struct worker *w, const struct publish_request *request, s
     post_intake(w, r, new_intake(w, r, m, is_a_command));
 }
 
-bool intake_submit_command(struct worker *w, struct publish_request *r, struct view device_topic, struct view json)
+static struct intake *new_carried_command(struct worker *w, const struct publish_request *r, struct view device_topic,
+                                          struct view json)
 {
     struct buffer   topic = { 0 };
     struct message *m;
     struct intake  *in;
-    bool            denied;
 
     buffer_printf(&topic, "%.*s" COMMAND_LEVEL, VIEW_ARG(device_topic));
     m = message_new(&(struct message_parts){ .topic = buffer_view(&topic), .payload = json, .now_ms = w->now_ms });
     in = new_intake(w, r, m, true);
-    in->is_withheld = denied = is_denied(in);
-    post_intake(w, r, in);
+    in->is_withheld = is_denied(in);
     message_unref(m);
     buffer_fini(&topic);
+    return in;
+}
+
+bool intake_denies(struct worker *w, const struct publish_request *r, struct view device_topic)
+{
+    struct intake *in = new_carried_command(w, r, device_topic, VIEW(""));
+    bool           denied = in->is_withheld;
+
+    free_unposted(in);
+    return denied;
+}
+
+bool intake_submit_command(struct worker *w, struct publish_request *r, struct view device_topic, struct view json)
+{
+    struct intake *in = new_carried_command(w, r, device_topic, json);
+    bool           denied = in->is_withheld;
+
+    post_intake(w, r, in);
     return !denied;
 }
 

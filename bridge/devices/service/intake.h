@@ -43,6 +43,8 @@ void intake_add_hook(void);
 /* A command that another protocol has carried, as if `r` had published `json` on the device's TOPIC/cmd. No subscriber gets it.
  * False: its sender is denied. Thread: the worker that routes `r`. */
 bool intake_submit_command(struct worker *w, struct publish_request *r, struct view device_topic, struct view json);
+/* Whether it would deny that sender. Thread: likewise. */
+bool intake_denies(struct worker *w, const struct publish_request *r, struct view device_topic);
 /* After service.devices has changed. */
 void intake_follow_devices(void);
 /* What the message has caused is on disk, or never will be. Only the first call counts. */

@@ -464,6 +464,8 @@ static void apply_change(struct worker *w, void *change)
     }
     life.output.max_payload_bytes =
         (size_t)max_u64(w->conf->mqtt.max_packet_size, 2 * (uint64_t)HEADER_ROOM) - HEADER_ROOM;
+    life.output.reading_sent = w->conf->sparkplug.edge_node ? service.observer.reading_sent : NULL;
+    life.output.pass_ended = w->conf->sparkplug.edge_node ? service.observer.pass_ended : NULL;
     hold_open(w);
     replace_devices(change);
     h = hold_close(w);

@@ -10,7 +10,9 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/table.h"
 
+struct message;
 struct process;
+struct publish_request;
 struct gateway;
 struct record;
 
@@ -45,11 +47,26 @@ struct live_device {
         uint32_t bad_tags;
         uint64_t missed_periods, missed_ms;
     } alarms;
+    struct {
+        uint64_t version; /* of what the observer has described in full */
+        bool     is_online;
+    } reported;
+};
+
+/* Another protocol that presents the devices: bridge/edge_node. It is set before the workers run. */
+struct device_observer {
+    /* As in struct model_output. */
+    void (*reading_sent)(const struct model *m, uint32_t tag, const struct scaled *s, bool is_heartbeat);
+    void (*pass_ended)(const struct model *m);
+    void (*devices_changed)(void);
+    /* A publish_interceptor for its commands. */
+    bool (*intercept)(struct worker *w, struct publish_request *r, struct message *m);
 };
 
 struct service {
     struct broker       *broker;
     devices_audit_fn    *audit;
+    struct device_observer observer;
     struct live_device **devices; /* in the order of the section */
     size_t               count;
     struct table         by_id;

@@ -1,6 +1,7 @@
 /* schema.c - schemas by name, and the one of Sparkplug B. */
 #include "bridge/sql/schema/schema.h"
 
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -143,15 +144,23 @@ static void publish_set(struct schema_set *set)
         qsbr_defer(&set->gone, free_gone);
 }
 
+static struct schema *sparkplug_schema;
+
+static void create_sparkplug_schema(void)
+{
+    char error[300];
+
+    sparkplug_schema = schema_new(VIEW("$sparkplug"), "protobuf", view_of(sparkplug), error, sizeof(error));
+    assert(sparkplug_schema);
+}
+
 void schemas_load(const struct conf *conf)
 {
     size_t             count = conf->schema_registry.schemas_count;
-    struct schema_set *set = mem_zalloc(sizeof(*set) + (count + 1) * sizeof(struct schema *));
+    struct schema_set *set = mem_zalloc(sizeof(*set) + count * sizeof(struct schema *));
     char               error[300];
 
     atomic_init(&set->refs, 1);
-    set->schemas[set->count++] = schema_new(VIEW("$sparkplug"), "protobuf", view_of(sparkplug), error, sizeof(error));
-    assert(set->schemas[0]);
     for (size_t i = 0; i < count; i++) {
         const struct conf_registered_schema *c = &conf->schema_registry.schemas[i];
         struct schema                       *s =
@@ -204,8 +213,13 @@ void schemas_release(void)
 
 const struct schema *schema_find(struct view name)
 {
+    static pthread_once_t    once = PTHREAD_ONCE_INIT;
     const struct schema_set *set = held ? held : atomic_load_explicit(&current, memory_order_acquire);
 
+    if (view_eq(name, VIEW("$sparkplug"))) {
+        (void)pthread_once(&once, create_sparkplug_schema);
+        return sparkplug_schema;
+    }
     for (size_t i = 0; set && i < set->count; i++)
         if (view_eq_str(name, set->schemas[i]->name))
             return set->schemas[i];

@@ -47,5 +47,5 @@ void schemas_hold(void);
 void schemas_release(void);
 /* One that is not of the configuration stays until this thread's schemas_release(), too. */
 void schema_keep(struct schema *s);
-/* NULL: there is none of this name. "$sparkplug" is Eclipse Tahu's, always there. */
+/* NULL: there is none of this name. "$sparkplug" is Eclipse Tahu's, always there, and for any thread. */
 const struct schema *schema_find(struct view name);

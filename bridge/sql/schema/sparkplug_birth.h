@@ -36,6 +36,11 @@ bool sparkplug_birth_topic(struct view topic, struct buffer *out);
 /* Decodes a Payload, or the one that it holds in compressed form. False: the evaluation says why. */
 bool sparkplug_read_payload(struct eval *e, struct view data, struct value *out);
 
+/* Appends what spb_encode() makes of JSON whose metrics have only `value`. False: `error` says why not. */
+bool sparkplug_write_payload(struct view json, struct buffer *out, char *error, size_t error_size);
+/* Appends the `value` of a metric of sparkplug_read_payload() as JSON, or null. `datatype` counts if the metric has none. */
+void sparkplug_write_value(struct eval *e, const struct value *metric, uint8_t datatype, struct buffer *out);
+
 /* Appends the index of a birth, or nothing if no metric has a name. False: it cannot be decoded, and `error` says why. */
 bool sparkplug_index_write(const struct message *birth, struct buffer *out, char *error, size_t error_size);
 bool sparkplug_index_has_same_metrics(struct view a, struct view b);

@@ -413,3 +413,30 @@ bool sparkplug_encode_metrics(struct eval *e, const struct call *c, struct value
     }
     return schema_encode(schema_find(VIEW("$sparkplug")), e, message, &wire, out);
 }
+
+/* ---- for the edge node ---- */
+
+bool sparkplug_write_payload(struct view json, struct buffer *out, char *error, size_t error_size)
+{
+    struct value text = value_string(json), bytes;
+    struct eval  e;
+    bool         is_encoded;
+
+    eval_begin(&e, error, error_size);
+    e.allowed = SIZE_MAX / 2; /* the number of tags bounds it */
+    is_encoded = sparkplug_encode_metrics(&e, &(struct call){ .args = &text, .count = 1 }, &bytes);
+    if (is_encoded)
+        buffer_append_view(out, bytes.string);
+    eval_end(&e);
+    return is_encoded;
+}
+
+void sparkplug_write_value(struct eval *e, const struct value *metric, uint8_t datatype, struct buffer *out)
+{
+    struct value        typed = *metric, type = value_int(datatype), text;
+    bool                ok = datatype_of(metric) != 0 || map_with(e, metric, VIEW("datatype"), &type, &typed);
+    const struct value *value = ok && add_value(e, &typed) ? map_find(&typed, VIEW("value")) : NULL;
+
+    text_begin(e);
+    buffer_append_view(out, value && text_add_json(e, value) && text_keep(e, &text) ? text.string : VIEW("null"));
+}

@@ -216,6 +216,11 @@ static bool write_part(struct call *c, enum bridge_part part, struct view type, 
 {
     const struct view place[] = { view_of(roots[part]), type, name };
 
+    if (part == BRIDGE_ACTIONS && view_eq(type, VIEW("sparkplug"))) {
+        reply_error(c, 400, "BAD_REQUEST", "this action is built in: change the setting sparkplug.edge_node");
+        json_decref(value);
+        return false;
+    }
     return settings_set(c, place, ARRAY_LEN(place), value);
 }
 

@@ -1,0 +1,121 @@
+/* report.c - see report.h. */
+#include "bridge/edge_node/report.h"
+
+#include "bridge/devices/driver.h"
+#include "broker/lib/base/hash.h"
+#include "broker/lib/base/little_endian.h"
+#include "storage/shard/placement.h"
+
+enum { REPORT_VERSION = 1, ALIAS_BITS = 49 }; /* seven bytes on the wire, and exact in JavaScript */
+
+/* By enum tag_type. A u32 is an Int64, because libraries disagree about the field of a UInt32. */
+static const uint8_t datatypes[] = { 11, 5, 1, 6, 2, 4, 3, 8, 4, 9, 10, 12 };
+
+uint8_t tag_declared_datatype(const struct device_settings *s, const struct tag *t)
+{
+    enum tag_type type = t->table >= MODBUS_COIL || t->bit >= 0 ? TAG_BOOL : TAG_U16;
+
+    if (t->window_ms)
+        return DATATYPE_STRING;
+    if (!tag_type_parse(t->type, &type) && strcmp(s->driver->name, "modbus") != 0)
+        return DATATYPE_UNKNOWN;
+    return tag_is_scaled(t) && type != TAG_BOOL && type != TAG_F32 ? DATATYPE_DOUBLE : datatypes[type];
+}
+
+/* A device that names its own types may send more than the declared one holds. */
+static uint8_t integer_datatype(const struct tag_value *v, uint8_t declared)
+{
+    for (enum tag_type type = TAG_U8; type <= TAG_I64; type++) {
+        struct tag_value kept = tag_value_from_bits(type, v->natural);
+
+        if (datatypes[type] == declared && kept.kind == v->kind && kept.natural == v->natural)
+            return declared;
+    }
+    return v->kind == TAG_VALUE_INT ? DATATYPE_INT64 : DATATYPE_UINT64;
+}
+
+static uint8_t datatype_of(const struct tag_value *v, uint8_t declared)
+{
+    switch (v->kind) {
+    case TAG_VALUE_NONE: return declared;
+    case TAG_VALUE_BOOL: return DATATYPE_BOOLEAN;
+    case TAG_VALUE_INT:
+    case TAG_VALUE_UINT: return integer_datatype(v, declared);
+    case TAG_VALUE_FLOAT: return DATATYPE_FLOAT;
+    case TAG_VALUE_DOUBLE: return DATATYPE_DOUBLE;
+    default: return DATATYPE_STRING;
+    }
+}
+
+static enum quality_code quality_of(const struct reading *r)
+{
+    if (r->quality == QUALITY_BAD)
+        return CODE_BAD;
+    return r->quality == QUALITY_GOOD && r->value.kind != TAG_VALUE_NONE ? CODE_GOOD : CODE_STALE;
+}
+
+uint64_t tag_alias(struct view device, struct view tag)
+{
+    uint64_t both = hash_mix(stable_hash(device), 0x9e3779b97f4a7c15u) ^ stable_hash(tag);
+
+    return both & ((UINT64_C(1) << ALIAS_BITS) - 1);
+}
+
+void report_put_head(struct buffer *out, const struct report *r)
+{
+    put_le(out, REPORT_VERSION, 1);
+    put_le(out, r->generation, 8);
+    put_le(out, r->epoch, 8);
+    put_le(out, r->layout, 8);
+    put_le(out, r->is_online, 1);
+    put_le_view(out, r->device, 4);
+}
+
+bool report_read(struct view bytes, struct report *out)
+{
+    struct cursor c = cursor_of(bytes);
+    uint8_t       version = read_u8(&c);
+
+    out->generation = read_le(&c, 8);
+    out->epoch = read_le(&c, 8);
+    out->layout = read_le(&c, 8);
+    out->is_online = read_u8(&c) != 0;
+    out->device = read_le_view(&c, 4);
+    out->readings = c;
+    return version == REPORT_VERSION && !cursor_failed(&c);
+}
+
+void report_put_reading(struct buffer *out, const struct tag *t, const struct scaled *s, uint8_t declared_type,
+                        bool is_repeat, const char *description)
+{
+    const struct reading *r = &s->reading;
+    const char           *unit = r->unit ? r->unit : t->unit;
+    struct buffer         value = { 0 };
+
+    if (r->value.kind == TAG_VALUE_JSON)
+        json_put_string(&value, r->value.text);
+    else
+        scaled_write_value(s, &value);
+    put_le(out, (uint64_t)(r->ts_ms > 0 ? r->ts_ms : 0), 8);
+    put_le(out, datatype_of(&r->value, declared_type), 1);
+    put_le(out, quality_of(r), 2);
+    put_le(out, is_repeat, 1);
+    put_le_view(out, view_of(t->name), 4);
+    put_le_view(out, view_of(unit ? unit : ""), 4);
+    put_le_view(out, view_of(description ? description : ""), 4);
+    put_le_view(out, buffer_view(&value), 4);
+    buffer_fini(&value);
+}
+
+bool report_next_reading(struct cursor *c, struct report_reading *out)
+{
+    out->ts_ms = read_le(c, 8);
+    out->datatype = read_u8(c);
+    out->quality = (uint16_t)read_le(c, 2);
+    out->is_repeat = read_u8(c) != 0;
+    out->name = read_le_view(c, 4);
+    out->unit = read_le_view(c, 4);
+    out->description = read_le_view(c, 4);
+    out->value = read_le_view(c, 4);
+    return !cursor_failed(c);
+}

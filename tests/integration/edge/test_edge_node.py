@@ -1,0 +1,349 @@
+"""Devices as a Sparkplug B edge node. The host is written with Eclipse Tahu's sparkplug-payload, and checks every message."""
+import contextlib
+import json
+import queue
+import subprocess
+import threading
+import time
+from pathlib import Path
+
+import pytest
+
+from support.nodes.api import Api
+from support.nodes.broker import Broker, _die_with_parent
+from support.nodes.cluster import Cluster
+from support.nodes.ctl import run
+from support.nodes.devices import USERS, Watcher, login
+from support.nodes.edge import Edge, mqtt
+from support.nodes.ports import free_port
+from support.opcua.plc import Plc, require_driver
+from support.servers.modbus import Relay, mbpoll, server, tcp_server
+from support.servers.mqtt_peers import Upstream
+from support.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("edge_node")]
+
+HOST = Path(__file__).resolve().parents[2] / "support/js/sparkplug_host.js"
+DCMD, ANSWERS = "spBv1.0/plant/DCMD/line1/press", "plant/press/cmd_resp"
+GOOD, BAD, STALE = 192, 0, 500
+SPEED = "tags.speed { address = 0, type = i16, unit = rpm, writable = true, min = -100, max = 3000 }"
+
+
+def edge_node(settings="", prefix=""):
+    return f"{prefix}sparkplug.edge_node {{ group = plant, node = line1\n{settings} }}\n"
+
+
+def device(port, settings=SPEED, name="press", prefix=""):
+    return (f'{prefix}devices.{name} {{ driver = modbus, topic = "plant/{name}", tcp = "127.0.0.1:{port}", timeout = 30s, '
+            f"period = 50ms\n{settings} }}\n")
+
+
+def connector(upstream, settings=""):
+    return f'connectors.mqtt.hq {{ server = "127.0.0.1:{upstream.port}"\n{settings} }}\n'
+
+
+class Host:
+    def __init__(self, port, *credentials):
+        self._process = subprocess.Popen(["node", HOST, str(port), *credentials], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                         text=True, preexec_fn=_die_with_parent)
+        self._lines, self.seen = queue.SimpleQueue(), []
+        threading.Thread(target=lambda: [self._lines.put(line) for line in self._process.stdout], daemon=True).start()
+
+    def __enter__(self):
+        assert self._lines.get(timeout=60) == "{}\n"
+        return self
+
+    def __exit__(self, *_):
+        self._process.kill()
+        self._process.wait()
+
+    def send(self, **message):
+        print(json.dumps(message), file=self._process.stdin, flush=True)
+
+    def ask_for_rebirth(self):
+        self.send(topic="spBv1.0/plant/NCMD/line1", metrics=[{"name": "Node Control/Rebirth", "type": "Boolean", "value": True}])
+
+    def next(self):
+        message = json.loads(self._lines.get(timeout=60))
+        self.seen.append(message)
+        assert not message["faults"], self.seen[-5:]
+        return message
+
+    def until(self, verb, device=None, **values):
+        """The metrics, by name, of the next such message that has these values."""
+        while True:
+            message = self.next()
+            metrics = {m["name"]: m for m in message["metrics"]}
+            if (message["verb"] in verb.split() and device in (None, message.get("device"))
+                    and values.items() <= {name: m["value"] for name, m in metrics.items()}.items()):
+                return metrics
+
+    def history(self, tag="speed"):
+        return [m["value"] for message in self.seen for m in message["metrics"] if m["historical"] and m["name"] == tag]
+
+
+def change_speed(port, watcher, *values, name="press"):
+    """Returns when the broker has read each."""
+    for value in values:
+        mbpoll(port, 0, write=[value])
+        watcher.until(f"plant/{name}/speed", value=value)
+
+
+@pytest.fixture
+def port():
+    with tcp_server([7] + [0] * 19) as port:
+        yield port
+
+
+def test_births_data_rebirth_and_deaths():
+    tags = """tags.speed { address = 0, type = i16, unit = rpm, description = "Main \\"drive\\"", heartbeat = 100ms }
+        tags.plain.address = 1, tags.scaled { address = 1, scale = 0.1 }, tags.real { address = 2, type = f32 }
+        tags.count { address = 4, type = u32 }, tags.big { address = 4, type = u64 }, tags.signed { address = 4, type = i64 }
+        tags.name { address = 8, type = string, length = 2 }, tags.coil { address = 1, table = coil }
+        tags.absent { address = 999, type = i32 }"""
+    port, registers = free_port(), [2**16 - 7, 123, 0x3FC0, 0, *[0xFFFF] * 3, 0xFFFE, 0x6162]
+    with Broker(edge_node("primary_host = scada") + device(port, tags)) as broker, Host(broker.port()) as host:
+        host.send(online=True, timestamp=1)
+        assert host.next()["verb"] == "NBIRTH"
+        with server(port, registers):
+            birth = host.until("DBIRTH", "press", speed=-7)
+            host.ask_for_rebirth()
+            host.until("NBIRTH", bdSeq=0)
+            again = host.until("DBIRTH", "press")
+            assert {name: (m["type"], m["value"], m["Quality"]) for name, m in again.items() if name != "absent"} == {
+                "speed": ("Int16", -7, GOOD), "plain": ("UInt16", 123, GOOD), "scaled": ("Double", 12.3, GOOD),
+                "real": ("Float", 1.5, GOOD), "count": ("Int64", 2**32 - 1, GOOD), "big": ("UInt64", str(2**64 - 2), GOOD),
+                "signed": ("Int64", -2, GOOD), "name": ("String", "ab", GOOD), "coil": ("Boolean", True, GOOD)}
+            assert [again["absent"][key] for key in ("type", "value", "Quality")] == ["Int32", None, BAD]
+            assert [birth["speed"][key] for key in ("engUnit", "Documentation")] == ["rpm", 'Main "drive"']
+            with mqtt(broker.port(), "reader", "plant/press/speed") as reader:
+                Watcher(reader).until("plant/press/speed", repeat=True)
+            mbpoll(port, 0, write=[9])
+            assert [(m["name"], m["value"], m["historical"]) for m in host.next()["metrics"]] == [("speed", 9, False)]
+
+            broker.change("tags.plain.address", "tags.renamed.address")
+            while "renamed" not in (changed := host.until("DBIRTH", "press")):
+                pass
+            assert "plain" not in changed and changed["speed"]["alias"] == birth["speed"]["alias"]
+        host.until("DDEATH", "press")
+        with server(port, registers):
+            host.until("DBIRTH DDATA", "press", speed=-7)
+            broker.change("node = line1", "node = line1, enable = false")
+            host.until("NDEATH", bdSeq=0)
+
+
+def test_seq_wraps_and_a_host_is_not_needed(port):
+    devices = "".join(device(port, "period = 1h, tags.speed.address = 0", f"d{i}") for i in range(260))
+    with Broker("log.console.level = info\n" + edge_node() + devices) as broker, Host(broker.port()) as host:
+        eventually(lambda: broker.log_text().count("device_online") == 260 and "sparkplug_node_born" in broker.log_text())
+        host.ask_for_rebirth()
+        while json.loads(host._lines.get(timeout=60))["verb"] != "NBIRTH":    # the host has come in the middle of a session
+            pass
+        while len({message["device"] for message in host.seen}) < 260:
+            host.next()
+
+
+def test_readings_of_an_outage_are_history_also_after_a_crash(port):
+    with Broker(edge_node("primary_host = scada") + device(port)) as broker:
+        watcher = Watcher(mqtt(broker.port(), "reader", "plant/#"))
+        with Host(broker.port()) as host:
+            host.send(online=True, timestamp=5)
+            host.until("DBIRTH DDATA", speed=7)
+            host.send(online=False, timestamp=4)    # the will of an earlier connection
+            change_speed(port, watcher, 8)
+            assert not host.until("DDATA", speed=8)["speed"]["historical"]
+            host.send(online=False, timestamp=5)
+            host.until("NDEATH", bdSeq=0)
+            change_speed(port, watcher, 1, 2, 3)
+            api = Api(broker).login()
+            eventually(lambda: "the primary host scada is not online" in api.get("/actions/sparkplug:edge_node").text)
+            host.seen.clear()
+            host.send(online=True, timestamp=6)
+            host.until("DDATA", speed=3)
+            assert [(m["verb"], m["metrics"][0]["value"]) for m in host.seen[:2]] == [("NBIRTH", 1), ("DBIRTH", 3)]
+            assert host.history() == [1, 2, 3]
+            host.send(online=False, timestamp=6)
+            host.until("NDEATH", bdSeq=1)
+        change_speed(port, watcher, 4, 5)
+        eventually(lambda: api.get("/actions/sparkplug:edge_node/metrics").json["metrics"]["queuing"] >= 2)
+        broker.kill9()
+        broker.write_conf(broker.conf_file.read_text().replace(f'127.0.0.1:{port}"', f'127.0.0.1:{free_port()}"'))
+        with Host(broker.start().port()) as host:    # the history of a device that is offline now
+            host.send(online=True, timestamp=7)
+            host.until("NBIRTH", bdSeq=3)
+            assert host.until("DBIRTH")["speed"]["Quality"] != GOOD
+            host.until("DDEATH")
+            assert [value for value in host.history() if value is not None][-2:] == [4, 5]
+
+
+def test_a_full_queue_drops_the_oldest_readings(port):
+    with Broker(edge_node("primary_host = scada, resource_opts.max_buffer_records = 3") + device(port)) as broker, Host(broker.port()) as host:
+        api = Api(broker).login()
+        limits = api.get("/actions/sparkplug:edge_node").json["resource_opts"]
+        assert (limits["max_buffer_bytes"], limits["overflow"]) == ("256MB", "drop_oldest")
+        change_speed(port, Watcher(mqtt(broker.port(), "reader", "plant/#")), *range(10, 20))
+        eventually(lambda: api.get("/actions/sparkplug:edge_node/metrics").json["metrics"]["dropped.queue_full"] >= 7)
+        host.send(online=True, timestamp=1)
+        host.until("DDATA", speed=19)
+        assert 10 not in host.history()
+
+
+def test_commands_obey_writers_and_limits_and_are_audited(port):
+    with (Relay(port) as relay,
+          Broker(USERS + edge_node("primary_host = scada") + device(relay.port, SPEED + ", tags.fixed.address = 1, writers = [scada]")) as broker,
+          Host(broker.port(), "scada", "pw") as host, Host(broker.port(), "guest", "pw") as guest):
+        answers, spy = Watcher(login(broker, "answers", ANSWERS)), login(broker, "spy", DCMD)
+        host.send(online=True, timestamp=1)
+        aliases = {name: m["alias"] for name, m in host.until("DBIRTH").items()}
+
+        def result(sender, value, tag="speed", **how):
+            sender.send(topic=DCMD, metrics=[{"alias": aliases.get(tag, 1), "type": "Int16", "value": value}], **how)
+            return answers.next(ANSWERS)["result"]
+
+        assert result(guest, 1) == "denied"
+        assert result(host, -5) == "ok"
+        assert spy.message().payload.endswith(b"\xfb\xff\xff\xff\x0f")    # the denied one has reached nobody
+        host.until("DDATA", speed=-5)
+        assert [result(host, 3001), result(host, 1, "fixed"), result(host, 1, "unknown"), result(host, None), result(host, 1, timestamp=1000)] == [
+            "out_of_range", "not_writable", "invalid", "invalid", "expired"]
+        now = int(time.time() * 1000)
+        assert [result(host, 20, timestamp=now, qos=qos) for qos in (1, 1, 0, 0)] == ["ok"] * 4
+        host.send(topic=DCMD, retain=True, metrics=[{"name": "speed", "type": "Int16", "value": 21}])
+        host.send(topic=DCMD, metrics=[{"name": "speed", "type": "Int16", "value": value} for value in (22, 23)])
+        assert [answers.next(ANSWERS)["result"] for _ in range(2)] == ["ok", "ok"]
+        with login(broker, "raw") as raw:
+            raw.publish(DCMD, b"\xff\xff", 1)
+            raw.publish(DCMD, b"\x12\x0d\x0a\x05speed\x50\xfa\xff\xff\xff\x0f", 1)    # -6, without a type or a timestamp
+        assert answers.next(ANSWERS)["result"] == "ok" and "sparkplug_command_invalid" in broker.log_text()
+        assert [request.count for request in relay.writes()] == [2**16 - 5, 20, 20, 20, 22, 23, 2**16 - 6]
+        audit = [json.loads(line).get("command") for file in broker.folder.rglob("audit.log") for line in file.read_text().splitlines()]
+        assert [(c["sender"], c["value"], c["result"]) for c in audit if c][:2] == [("guest", 1, "denied"), ("scada", -5, "ok")]
+
+
+@pytest.mark.parametrize("version", ["v4", "v5"])
+def test_through_a_connector(port, version):
+    with Upstream() as upstream, Host(upstream.port) as host, Broker(
+            connector(upstream, f"proto_ver = {version}") + edge_node("connector = hq, primary_host = scada, resource_opts.max_reconnect_interval = 1s") +
+            device(port, SPEED + ', writers = ["link:hq"]')) as broker:
+        watcher = Watcher(mqtt(broker.port(), "reader", "plant/#"))
+        host.send(online=True, timestamp=1)
+        host.until("NBIRTH", bdSeq=0)
+        alias = host.until("DBIRTH")["speed"]["alias"]
+        host.send(topic=DCMD, metrics=[{"alias": alias, "type": "Int16", "value": 50}])
+        host.until("DDATA", speed=50)
+        api = Api(broker).login()
+        assert "sparkplug.edge_node" in api.delete("/actions/sparkplug:edge_node").json["message"]
+        assert api.delete("/connectors/mqtt:hq").json["actions"] == ["edge_node"]
+        host.ask_for_rebirth()
+        host.until("NBIRTH", bdSeq=0)
+        host.send(online=False, timestamp=1)
+        host.until("NDEATH", bdSeq=0)
+        eventually(lambda: upstream.logins().count("plant:line1") == 2)
+
+        upstream.stop()
+        change_speed(port, watcher, 1, 2)
+        upstream.start()
+        with Host(upstream.port) as host:
+            host.send(online=True, timestamp=2)
+            bd_seq = host.until("NBIRTH")["bdSeq"]["value"]
+            host.until("DDATA", speed=2)
+            assert bd_seq == 2 and host.history()[-2:] == [1, 2]
+            broker.kill9()
+            host.until("NDEATH", bdSeq=2)    # the will
+            broker.start()
+            host.until("NBIRTH", bdSeq=3)
+            broker.stop()
+            host.until("NDEATH", bdSeq=3)
+
+
+def test_it_follows_the_primary_host_to_the_next_server(port):
+    with Upstream() as first, Upstream() as second, Host(first.port) as here, Host(second.port) as there, Broker(
+            connector(first, f'failover_servers = ["127.0.0.1:{second.port}"]') + edge_node("connector = hq, primary_host = scada") + device(port)):
+        here.send(online=True, timestamp=1)
+        here.until("DBIRTH")
+        there.send(online=True, timestamp=2)
+        here.send(online=False, timestamp=1)
+        there.until("DBIRTH", speed=7)
+
+
+@pytest.mark.parametrize("has_connector", [False, True])
+def test_a_cluster_is_one_edge_node_through_a_failover(port, has_connector):
+    with contextlib.ExitStack() as stack:
+        upstream = stack.enter_context(Upstream()) if has_connector else None
+        own = connector(upstream) + edge_node("primary_host = scada, connector = hq") if upstream else edge_node("primary_host = scada")
+        pinned = "".join(device(port, f'tags.speed.address = 0, nodes = ["n{i}@127.0.0.1"]', f"n{i}") for i in (1, 2, 3))
+        nodes = stack.enter_context(Cluster(3, USERS + own + pinned + device(port, SPEED + ', writers = [scada, "link:hq"]'), timeout_scale=1))
+        hosts = {node: stack.enter_context(Host(upstream.port if upstream else node.port(), "scada", "pw")) for node in nodes[:2]}
+
+        def await_speed(host, devices, speed):
+            while devices:
+                message = host.next()
+                if any((m["name"], m["value"], m["historical"], m.get("Quality")) == ("speed", speed, False, GOOD) for m in message["metrics"]):
+                    devices = devices - {message["device"]}
+
+        def last_bd_seq(host):
+            return [message for message in host.seen if message["verb"] == "NBIRTH"][-1]["metrics"][0]["value"]
+
+        hosts[nodes[0]].send(online=True, timestamp=1)
+        for host in hosts.values():
+            await_speed(host, {"n1", "n2", "n3", "press"}, 7)
+        for asker in hosts.values():    # one of them is not on the edge node's node
+            asker.ask_for_rebirth()
+            for host in hosts.values():
+                host.until("NBIRTH")
+                await_speed(host, {"n1", "n2", "n3", "press"}, 7)
+        bd_seq = last_bd_seq(host)
+        failing, = eventually(lambda: [node for node in nodes if f"sparkplug_node_born bd_seq={bd_seq}" in node.log_text()])
+        host = next(host for node, host in hosts.items() if node is not failing)
+        others = {f"n{i + 1}" for i, node in enumerate(nodes) if node is not failing}
+
+        failing.kill9()
+        mbpoll(port, 0, write=[8])
+        host.until("NDEATH", bdSeq=bd_seq)
+        assert host.until("NBIRTH")["bdSeq"]["value"] > bd_seq
+        await_speed(host, others | {"press"}, 8)
+        host.send(topic=DCMD, metrics=[{"name": "speed", "type": "Int16", "value": 9}])
+        await_speed(host, others | {"press"}, 9)
+
+        name = f"n{nodes.index(failing) + 1}"
+        failing.start()
+        await_speed(host, {name}, 9)
+        failing.kill9()
+        while (message := host.next())["verb"] != "NDEATH" and (message["verb"], message.get("device")) != ("DDEATH", name):
+            pass    # an NDEATH comes only if the edge node has returned to that node
+
+
+def test_in_nanomq_conf(port):
+    with Upstream() as upstream, Host(upstream.port) as host, Edge(
+            'listeners.tcp.bind = "127.0.0.1:0"\nlog { to = [console] }\nmainspring.' + connector(upstream) +
+            edge_node("connector = hq", "mainspring.") + device(port, prefix="mainspring.")):
+        host.until("DBIRTH DDATA", speed=7)
+
+
+def test_types_of_an_opc_ua_server():
+    require_driver()
+    with Plc() as plc:
+        for name, kind, value in (("Level", "Int16", -3), ("Force", "Float", 1.5), ("Curve", "Double", [1.5, 2])):
+            plc.add(f"Line.{name}", kind, value)
+        tags = {name.lower(): f"Line.{name}" for name in ("Level", "Force", "Curve")}
+        with Broker(edge_node("primary_host = scada") + plc.device("press", "plant/press", tags)) as broker, Host(broker.port()) as host:
+            host.send(online=True, timestamp=1)
+            birth = host.until("DBIRTH", level=-3, force=1.5)
+            assert json.loads(birth["curve"]["value"]) == [1.5, 2]
+            assert {name: m["type"] for name, m in birth.items()} == {"level": "Int64", "force": "Float", "curve": "String"}
+
+
+@pytest.mark.parametrize("text, error", [
+    ("sparkplug.edge_node.group = plant", 'node must be a Sparkplug ID: 1 to 256 bytes of text without /, + or #; got ""'),
+    (edge_node('group = "a/b"'), "group must be a Sparkplug ID"),
+    (edge_node('primary_host = "#"'), "primary_host must be a Sparkplug ID"),
+    (edge_node() + device(502, name='"a+b"').replace('plant/"a+b"', "p"), "the name of each device must be a Sparkplug ID"),
+    (edge_node("connector = hq"), "there is no connector mqtt:hq"),
+    (edge_node("resource_opts.overflow = backpressure"), "overflow must be drop_oldest or drop_new"),
+    (edge_node("primary_host = scada") + "retainer.enable = false", "primary_host needs retainer.enable"),
+    ("sparkplug.edge_node = true", "sparkplug.edge_node"),
+])
+def test_check_names_wrong_settings(tmp_path, text, error):
+    (tmp_path / "f").write_text(text)
+    checked = run("check", "-c", "f", cwd=tmp_path)
+    assert checked.returncode != 0 and error in checked.stdout + checked.stderr
