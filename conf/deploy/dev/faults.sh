@@ -30,6 +30,18 @@ faults_federation() {
     exec "$PYTHON" -B tests/long/federation_faults.py --edge build/edge/mainspring-edge "$@"
 }
 
+faults_line() {
+    local failed=0
+
+    need "${PACKAGES_BUILD[@]}" "${PACKAGES_TEST[@]}" "${PACKAGES_EDGE[@]}"
+    need_for_azure    # it has the host process of node-opcua
+    need_for_opcua
+    [ $failed = 0 ] || exit 1
+    build_preset release mainspring
+    build_static_file "$(dpkg --print-architecture)" build/edge
+    MAINSPRING_BIN=$PWD/build/release/mainspring STATIC_FILE=$PWD/build/edge/mainspring-edge exec "$PYTHON" -B tests/long/line.py "$@"
+}
+
 faults_outage() {
     need "${PACKAGES_BUILD[@]}" "${PACKAGES_TEST[@]}"
     build_preset dev kafka_server

@@ -191,6 +191,7 @@ test_shipped() {
 
 test_factory_slice() {
     test_shipped factory-slice tests/long/factory_slice.py -k "not upgrade" -n 0
+    test_shipped line-slice tests/long/test_line_slice.py -n 0
     test_shipped hardening tests/long/hardening.py -n 0
     run_pytest static-slice build/edge/mainspring-edge tests/integration/operate/test_crash_report.py \
         tests/integration/durable/test_store_salvage.py

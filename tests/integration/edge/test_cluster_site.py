@@ -7,16 +7,11 @@ from support.faults.partition import SplittableCluster
 from support.nodes.cluster import Node
 from support.nodes.cluster_steps import publish_all, take
 from support.nodes.ctl import ask, ok
-from support.nodes.edge import LOOPBACK, NanomqFile, mqtt
-from support.nodes.fleet import SMALL, Fleet, join
+from support.nodes.edge import mqtt
+from support.nodes.fleet import SMALL, Fleet, GatewayNode, join
 from support.nodes.plant_and_cloud import federation_of
 from support.nodes.ports import free_port
 from support.waiting import eventually
-
-
-class GatewayNode(NanomqFile, Node):
-    def __init__(self, conf: str) -> None:
-        super().__init__(f"{LOOPBACK}mainspring {{\n{conf}\n{SMALL}\n}}\n")
 
 
 def enrol(fleet: Fleet, node: Node) -> None:
@@ -34,8 +29,16 @@ def link_node(nodes: list[Node]) -> Node:
     return eventually(find)
 
 
+def alarms(fleet: Fleet, prefix: str) -> dict[str, str]:
+    return {alarm["name"]: alarm["message"] for alarm in fleet.api.get("/alarms").json["data"] if alarm["name"].startswith(prefix)}
+
+
+def unreachable_device(name: str, topic: str) -> str:
+    return f'devices.{name} {{ driver = modbus, topic = "{topic}", tcp = "127.0.0.1:{free_port()}", tags.speed.address = 0 }}\n'
+
+
 def test_one_join_enrols_all_nodes_and_the_link_survives_a_renewal_and_the_loss_of_its_node() -> None:
-    with Fleet(SMALL) as fleet, SplittableCluster(3, make=GatewayNode) as plant:
+    with Fleet(SMALL) as fleet, SplittableCluster(3, SMALL, make=GatewayNode) as plant:
         absent = plant.nodes[2]
         absent.stop()
         enrol(fleet, plant.nodes[0])
@@ -67,7 +70,7 @@ def test_one_join_enrols_all_nodes_and_the_link_survives_a_renewal_and_the_loss_
 
 
 def test_complete_until_does_not_pass_what_the_others_acknowledge_while_the_link_s_node_is_away() -> None:
-    with Fleet(SMALL) as fleet, SplittableCluster(3, fleet.own_link("basel", "4s"), make=GatewayNode) as plant:
+    with Fleet(SMALL) as fleet, SplittableCluster(3, fleet.own_link("basel", "4s") + SMALL, make=GatewayNode) as plant:
         enrol(fleet, plant.nodes[0])
         away = link_node(plant.nodes)
         other = next(node for node in plant.nodes if node is not away)
@@ -86,3 +89,28 @@ def test_complete_until_does_not_pass_what_the_others_acknowledge_while_the_link
         fleet.cloud_started()
         eventually(lambda: fleet.site("basel")["complete_until_ms"] > acknowledged_ms)
         assert reader.message().payload == b"1"
+
+
+def test_the_cloud_shows_the_devices_alarms_and_clients_of_all_nodes() -> None:
+    devices = "".join(unreachable_device(f"press{n}", f"plant/basel/press{n}") for n in range(3))
+    with Fleet(SMALL) as fleet, SplittableCluster(3, devices + fleet.own_link("basel", "1s") + SMALL, make=GatewayNode) as plant:
+        clients = [mqtt(node.port(), f"client{number}", keepalive=0) for number, node in enumerate(plant.nodes)]
+        enrol(fleet, plant.nodes[1])
+        eventually(lambda: len(alarms(fleet, "federation_site_alarms/basel/device_offline/")) == 3, 90)
+        assert fleet.site("basel")["health"]["clients"] == len(clients)
+        eventually(lambda: [(device["topic"], device["state"]) for device in fleet.api.get("/federation/sites/basel/devices").json] == [
+            (f"plant/basel/press{n}", "offline") for n in range(3)])
+
+
+def test_two_sites_that_send_the_same_device_topic_raise_an_alarm_until_one_gives_it_up() -> None:
+    devices = unreachable_device("press", "plant/line/press") + unreachable_device("oven", "local/oven")
+    conf = f"mainspring {{\n{devices}federation.links.cloud.heartbeat = 1s\n}}\n"
+    with Fleet(SMALL + '\nfederation.accept.up = ["plant/#"]') as fleet:
+        fleet.gateway("basel", conf)
+        bern = fleet.gateway("bern", conf)
+        raised = eventually(lambda: len(found := alarms(fleet, "federation_duplicate_device/")) > 1 and found)
+        assert raised == {
+            "federation_duplicate_device/basel/press": "sites basel and bern both report a device with the topic plant/line/press",
+            "federation_duplicate_device/bern/press": "sites bern and basel both report a device with the topic plant/line/press"}
+        bern.change("plant/line/press", "plant/bern/press")
+        eventually(lambda: not alarms(fleet, "federation_duplicate_device/"))

@@ -14,7 +14,7 @@ from support.nodes.api import Api
 from support.nodes.broker import Broker, binary
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok, run
-from support.nodes.edge import LOOPBACK, Edge, edge_command, mqtt
+from support.nodes.edge import LOOPBACK, Edge, NanomqFile, edge_command, mqtt
 from support.servers.gate import Gate
 from support.waiting import eventually
 
@@ -35,6 +35,13 @@ def cloud_of(nodes, conf=""):
     if nodes == 1:
         return Broker(conf, listeners=("tcp", "ssl"))
     return Cluster(nodes, conf, make=lambda _, text: Node(text, listeners=("tcp", "ssl")))
+
+
+class GatewayNode(NanomqFile, Node):
+    """A node of a cluster that runs a nanomq.conf."""
+
+    def __init__(self, conf):
+        super().__init__(f"{LOOPBACK}mainspring {{\n{conf}\n}}\n")
 
 
 class Fleet(ExitStack):

@@ -1,0 +1,234 @@
+"""Three gateways read two PLCs, and send their records to a cloud, while one node after the other is killed, stopped, frozen or cut off.
+
+The PLCs are pymodbus and node-opcua. They count each write, and make the next part only when the last is acknowledged. Commands come
+through every node and the cloud, and are sent again through the others. The run fails if:
+
+- a command is written twice, or its answer does not tell the truth;
+- an acknowledged part does not reach the cloud with its values, or two copies have different IDs;
+- the cloud's "complete until" passes a part that has not arrived;
+- the line stands still although two nodes run.
+"""
+from __future__ import annotations
+
+import argparse
+import itertools
+import json
+import os
+import random
+import statistics
+import sys
+import threading
+import time
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
+
+from support.devices.station import ModbusStation, OpcUaStation, PartStation, torque_of
+from support.faults.partition import SplittableCluster
+from support.mqtt.mqtt_raw import Client, Closed, Silence
+from support.nodes.broker import BrokerFailed
+from support.nodes.ctl import ask
+from support.nodes.devices import command
+from support.nodes.edge import mqtt
+from support.nodes.fleet import Fleet, GatewayNode, join, passwords
+from support.waiting import eventually
+
+KINDS = ("kill", "partition", "stop", "freeze")
+SITE = "plant/basel"
+PATIENCE_S = 120
+PAUSE_S = 0.1    # between the parts of a PLC, and the commands of a sender
+
+
+class Commands:
+    """Each has a value of its own, which is also its ID."""
+
+    def __init__(self, devices: list[str], seed: int) -> None:
+        self.devices, self.random = devices, random.Random(seed)
+        self.sent: dict[int, tuple[str, bytes]] = {}
+        self.acknowledged: set[int] = set()
+        self._values, self._ends = itertools.count(1), threading.Event()
+
+    def _choose(self) -> int:
+        if self.sent and self.random.random() < 0.5:
+            return self.random.choice(list(self.sent)[-8:])
+        value = next(self._values)
+        self.sent[value] = self.random.choice(self.devices), command(str(value), "setpoint", value)
+        return value
+
+    def _send(self, broker: Any) -> None:
+        """A command without a PUBACK is sent again on the next connection."""
+        value = self._choose()
+        while not self._ends.wait(PAUSE_S):
+            with suppress(Closed, Silence, OSError, BrokerFailed), Client(broker.port(), timeout=5) as client:
+                is_connected = client.connect("", username="scada", password="pw").code == 0
+                while is_connected and not self._ends.wait(PAUSE_S):
+                    device, payload = self.sent[value]
+                    if client.publish(f"{SITE}/{device}/cmd", payload, 1).code < 0x80:
+                        self.acknowledged.add(value)
+                        value = self._choose()
+
+    @contextmanager
+    def flowing_through(self, brokers: list[Any]) -> Iterator[None]:
+        senders = [threading.Thread(target=self._send, args=(broker,)) for broker in brokers]
+        for sender in senders:
+            sender.start()
+        try:
+            yield
+        finally:
+            self._ends.set()
+            for sender in senders:
+                sender.join()
+
+
+class Ledger:
+    """What has reached the cloud, against what the PLCs have seen."""
+
+    def __init__(self, fleet: Fleet, plcs: dict[str, PartStation]) -> None:
+        self.fleet, self.plcs = fleet, plcs
+        self.records: dict[str, dict[int, list[dict[str, Any]]]] = {name: defaultdict(list) for name in plcs}
+        self.results: dict[int, set[str]] = defaultdict(set)
+        self.complete_until_ms = 0
+        self._counts: list[tuple[float, dict[str, int]]] = []    # of acknowledged parts, and when they were taken
+        self._reader = mqtt(fleet.cloud.port(), "ledger", keepalive=0)
+        for topic in (f"{SITE}/+/records/part", f"{SITE}/+/cmd_resp", "marker"):
+            self._reader.subscribe(topic, qos=1)
+
+    def counts(self) -> dict[str, int]:
+        return {name: len(plc.acknowledged()) for name, plc in self.plcs.items()}
+
+    def _read_cloud(self) -> None:
+        self._reader.publish("marker", b"", 1)
+        while (m := self._reader.message()).topic != "marker":
+            payload = json.loads(m.payload)
+            if m.topic.endswith("/cmd_resp"):
+                self.results[int(payload["id"])].add(payload["result"])
+            else:
+                self.records[m.topic.split("/")[2]][payload["values"]["serial"]].append(payload)
+
+    def update(self) -> None:
+        counts = self.counts()
+        self._counts.append((time.time() * 1000, counts))
+        self.complete_until_ms = self.fleet.site("basel")["complete_until_ms"]
+        self._read_cloud()
+        due = next((counts for at_ms, counts in reversed(self._counts) if at_ms < self.complete_until_ms), {})
+        for name, count in due.items():
+            missing = [serial for serial in self.plcs[name].acknowledged()[:count] if serial not in self.records[name]]
+            assert not missing, f"the cloud is complete until {self.complete_until_ms}, but lacks the parts {missing} of {name}"
+
+    def wait(self, condition: Callable[[], object]) -> None:
+        def look() -> object:
+            self.update()
+            return condition()
+
+        eventually(look, PATIENCE_S, pause=0.2)
+
+    def await_parts(self) -> None:
+        """The acknowledgement of the first may have been on its way."""
+        before = self.counts()
+        self.wait(lambda: all(count >= before[name] + 3 for name, count in self.counts().items()))
+
+    def await_complete(self) -> None:
+        now_ms = time.time() * 1000
+        self.wait(lambda: self.complete_until_ms > now_ms + 500)
+
+    def check_parts(self) -> None:
+        for name, plc in self.plcs.items():
+            assert sorted(self.records[name]) == plc.acknowledged(), name
+            for serial, copies in self.records[name].items():
+                assert len({copy["id"] for copy in copies}) == 1, copies
+                assert all((copy["values"]["torque"], copy["quality"]) == (torque_of(serial), "good") for copy in copies), copies
+            assert len({copies[0]["id"] for copies in self.records[name].values()}) == len(self.records[name]), f"parts of {name} share an ID"
+
+    def check_commands(self, commands: Commands) -> None:
+        writes = Counter((name, value) for name, plc in self.plcs.items() for value in plc.writes())
+        assert [write for write, count in writes.items() if count > 1] == [], "commands were written twice"
+        assert set(writes) <= {(device, value) for value, (device, _) in commands.sent.items()}
+        for value, results in self.results.items():
+            is_written = (commands.sent[value][0], value) in writes
+            truthful = [{"unknown"}, {"ok"}] if is_written else [{"unknown"}, {"offline"}, {"expired"}]
+            assert results in truthful, f"command {value} has the results {results}; written: {is_written}"
+        assert all({"ok"} in (self.results.get(value) for value in plc.writes()) for plc in self.plcs.values())
+
+    def summary(self) -> str:
+        repeats = sum(len(copies) - 1 for parts in self.records.values() for copies in parts.values())
+        return f"parts {self.counts()}, repeated {repeats}; commands {dict(Counter(min(results) for results in self.results.values()))}"
+
+
+def make_node(conf: str) -> GatewayNode:
+    node = GatewayNode(conf)
+    node.program = os.environ.get("STATIC_FILE")
+    return node
+
+
+def owner_of(plant: SplittableCluster, device: str) -> Any:
+    """None while the device has no owner."""
+    listed = json.loads(ask(plant.nodes[0], "devices", "list", "--json").stdout or "[]")
+    return next((plant.nodes[int(row["node"][1]) - 1] for row in listed if row["name"] == device and row.get("node")), None)
+
+
+@contextmanager
+def fault(kind: str, plant: SplittableCluster, node: Any) -> Iterator[None]:
+    begin, end = {"kill": (node.kill9, lambda: plant.start(node)), "stop": (node.stop, lambda: plant.start(node)),
+                  "freeze": (node.stand_still, node.go_on), "partition": (lambda: plant.isolate(node), plant.heal)}[kind]
+    begin()
+    try:
+        yield
+    finally:
+        end()
+
+
+def inflict_faults(count: int, seed: int, plant: SplittableCluster, ledger: Ledger) -> None:
+    """The first of each kind lasts until the line runs again. Of the rest, a third end at some moment of the failover."""
+    dice, pauses_s = random.Random(seed), defaultdict(list)
+    for number, kind in zip(range(count), itertools.cycle(KINDS)):
+        device = dice.choice(list(ledger.plcs))
+        lasts_s = dice.uniform(0, 8) if number >= len(KINDS) and dice.random() < 1 / 3 else None
+        node = eventually(lambda device=device: owner_of(plant, device), PATIENCE_S, pause=0.2)
+        parts_before = ledger.counts()[device]
+        print(f"{time.strftime('%T')} {number + 1}: {kind} n{plant.nodes.index(node) + 1}, which reads {device}", flush=True)
+        with fault(kind, plant, node):
+            if lasts_s is None:
+                ledger.await_parts()
+            else:
+                until = time.monotonic() + lasts_s
+                ledger.wait(lambda until=until: time.monotonic() > until)
+        ledger.await_parts()
+        pauses_s[kind].append(max(ledger.plcs[device].waits_s[parts_before:]))
+    for kind, pauses in pauses_s.items():
+        print(f"{kind}: the PLC waited {statistics.median(pauses):.1f} s at the median, and at most {max(pauses):.1f} s")
+
+
+def run(faults: int, seed: int) -> None:
+    with ExitStack() as stack:
+        plcs: dict[str, PartStation] = {"press": stack.enter_context(ModbusStation()), "lathe": stack.enter_context(OpcUaStation())}
+        fleet = stack.enter_context(Fleet('federation.accept.down = ["plant/${site}/+/cmd"]\nmqtt.max_mqueue_len = 100000\n'))
+        conf = "".join(plc.device(name, f"{SITE}/{name}", 'writers = [scada, "link:cloud"]') for name, plc in plcs.items())
+        conf += passwords(scada="pw") + fleet.own_link("basel", "2s") + f'federation.links.cloud.down = [{{ topic = "{SITE}/+/cmd" }}]\n'
+        plant = stack.enter_context(SplittableCluster(3, conf, make=make_node))
+        ledger, commands = Ledger(fleet, plcs), Commands(list(plcs), seed)
+        join(plant.nodes[0], fleet.invite("basel")).check_returncode()
+        fleet.await_connected("basel")
+        for plc in plcs.values():
+            plc.make(pause_s=PAUSE_S)
+        ledger.await_parts()
+        with commands.flowing_through([*plant.nodes, fleet.cloud]):
+            inflict_faults(faults, seed, plant, ledger)
+        for plc in plcs.values():
+            plc.halt()
+        ledger.wait(lambda: all(plc.made() == plc.acknowledged() for plc in plcs.values()) and commands.acknowledged <= set(ledger.results))
+        ledger.await_complete()
+        ledger.wait(lambda: [row["state"] for row in fleet.api.get("/federation/sites/basel/devices").json] == ["online"] * len(plcs))
+        print(ledger.summary())
+        ledger.check_parts()
+        ledger.check_commands(commands)
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--faults", type=int, default=100)
+    parser.add_argument("--seed", type=int, default=1)
+    run(**vars(parser.parse_args()))
