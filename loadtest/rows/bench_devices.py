@@ -230,13 +230,13 @@ def time_failover(cluster: SplittableCluster, fault: str) -> float:
     return seconds
 
 
-@beside_the_disk
 def row_failover(options: Options) -> list[Line]:
     os.environ["MAINSPRING_BIN"] = Mainspring.binary
     lines, rounds = [], options.of(15, 1)
+    disk: Any = options.disk
     with Devices(1) as devices:
         device = f'devices.d {{ driver = modbus, topic = d, tcp = "127.0.0.1:{devices.ports[0]}", period = 100ms, tags.count.address = 0 }}'
-        with SplittableCluster(3, GATEWAY + device, lambda conf: Node(conf, disk=options.disk.folder)) as cluster:
+        with SplittableCluster(3, GATEWAY + device, lambda conf: Node(conf, disk=disk.folder)) as cluster:
             for fault in ("dies", "hangs", "is cut off", "is stopped"):
                 times = [time_failover(cluster, fault) for _ in range(rounds)]
                 lines.append(Line(f"the owner {fault}, until another node's reading: median, longest of {rounds}",
@@ -255,5 +255,5 @@ def row_none(_: Options) -> list[Line]:
                 Line("no devices: the idle broker", f"{len(names)} threads, {memory_mb([pid]):.1f} MB")]
 
 
-RUNS = {"devices-modbus": row_modbus, "devices-opcua": row_opcua, "devices-write": row_write, "devices-failover": row_failover,
+RUNS = {"devices-modbus": row_modbus, "devices-opcua": row_opcua, "devices-write": row_write, "devices-failover": beside_the_disk(row_failover),
         "devices-none": row_none}
