@@ -1,6 +1,8 @@
 /* stats.c - reads the gauges of stats.def and remembers the most there were. */
 #include "broker/core/stats.h"
 
+#include <string.h>
+
 #include "broker/lib/base/metrics.h"
 
 struct row {
@@ -79,4 +81,15 @@ void stats_sample(void)
 {
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         (void)stats_get(i);
+}
+
+bool stats_has_gauge(const char *gauge)
+{
+    for (size_t i = 0; i < stats_count(); i++) {
+        size_t len = strlen(stats_get(i).name);
+
+        if (strncmp(gauge, stats_get(i).name, len) == 0 && strcmp(gauge + len, ".count") == 0)
+            return true;
+    }
+    return false;
 }

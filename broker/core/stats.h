@@ -5,6 +5,7 @@
  * Marks are taken once a second and at each reading, so a shorter peak may be missed. A mark never falls.
  * Thread: any.
  */
+#include <stdbool.h>
 #include <stddef.h>
 
 struct stat_value {
@@ -25,3 +26,5 @@ void stats_add_durable_session(int by);
 void stats_add_durable_subscription(int by);
 /* The count of "connections". */
 long long stats_node_sessions(void);
+/* Whether a gauge of metrics.h, such as "topics.count", is one of these. */
+bool stats_has_gauge(const char *gauge);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/cursor.h"
+#include "broker/lib/base/little_endian.h"
 #include "cluster/raft/raft_memory.h"
 
 enum { ENTRY_RECORD = 13, CONFIGURATION_VERSION = 1, SERVERS_MAX = 1024, ADDRESS_MAX = 256 };
@@ -426,19 +427,9 @@ void wire_configuration_encode(struct buffer *out, const struct raft_configurati
         put_u8(out, 0);
 }
 
-static uint64_t read_u64_little(struct cursor *c)
-{
-    struct view v = read_bytes(c, 8);
-    uint64_t    n = 0;
-
-    for (size_t i = v.len; i > 0; i--)
-        n = n << 8 | (uint8_t)v.p[i - 1];
-    return n;
-}
-
 static bool read_server(struct cursor *c, struct raft_configuration *out)
 {
-    uint64_t    id = read_u64_little(c);
+    uint64_t    id = read_le(c, 8);
     struct view rest = { (const char *)c->p, cursor_left(c) };
     size_t      length = view_find(rest, '\0');
     struct view address = read_bytes(c, length + 1);    /* fails when there is no NUL */
@@ -452,7 +443,7 @@ enum status wire_configuration_decode(struct view bytes, struct raft_configurati
 {
     struct cursor c = cursor_of(bytes);
     uint8_t       version = read_u8(&c);
-    uint64_t      count = read_u64_little(&c);
+    uint64_t      count = read_le(&c, 8);
     bool          good = version == CONFIGURATION_VERSION && count > 0 && count <= SERVERS_MAX;
 
     raft_configuration_init(out);

@@ -236,6 +236,8 @@ static void list_rules(struct call *c, enum acl_for whom, const char *name, cons
 {
     struct rules_walk w = { name, call_query(c, like), page_walk_of(c) };
 
+    if (has_no_source(c))
+        return;
     acl_builtin_each(whom, add_rules, &w);
     page_reply_numbered(c, &w.list.page, &w.list.rows, w.list.count);
 }
@@ -283,6 +285,8 @@ static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
     json_t *row;
     enum status st;
 
+    if (has_no_source(c))
+        return;
     json_array_foreach(c->body, i, row) {
         json_t *there = acl_builtin_get(whom, view_of(json_string_value(json_object_get(row, name))));
 
@@ -308,24 +312,30 @@ static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
 
 static void show_rules(struct call *c, enum acl_for whom, const char *name)
 {
-    json_t *rules = acl_builtin_get(whom, c->path[0]);
+    json_t *rules;
 
+    if (has_no_source(c))
+        return;
+    rules = acl_builtin_get(whom, c->path[0]);
     if (rules)
         reply_json(c, 200, json_pack("{s:o, s:o}", name, json_text(c->path[0]), "rules", defaults_of_access_rules(rules)));
     else
         reply_error(c, 404, "NOT_FOUND", "Not Found");
 }
 
-static void change_rules(struct call *c, enum acl_for whom)
+static void change_rules(struct call *c, enum acl_for whom, struct view who)
 {
-    if (put_rules(c, whom, c->path[0], json_object_get(c->body, "rules")))
+    if (!has_no_source(c) && put_rules(c, whom, who, json_object_get(c->body, "rules")))
         reply_nothing(c);
 }
 
 static void remove_rules(struct call *c, enum acl_for whom, struct view who)
 {
-    enum status st = acl_builtin_remove(whom, who);
+    enum status st;
 
+    if (has_nothing_to_delete(c))
+        return;
+    st = acl_builtin_remove(whom, who);
     if (st == ST_OK || (st == ST_NOT_FOUND && whom == ACL_FOR_ALL))
         reply_nothing(c);
     else if (st == ST_NOT_FOUND)
@@ -355,65 +365,17 @@ void api_rules_purge(struct call *c)
         reply_status(c, st, "rules");
 }
 
-void api_rules_users(struct call *c)
-{
-    if (!has_no_source(c))
-        list_rules(c, ACL_FOR_USERNAME, "username", "like_username");
-}
+void api_rules_users(struct call *c) { list_rules(c, ACL_FOR_USERNAME, "username", "like_username"); }
+void api_rules_users_add(struct call *c) { add_all_rules(c, ACL_FOR_USERNAME, "username"); }
+void api_rules_user(struct call *c) { show_rules(c, ACL_FOR_USERNAME, "username"); }
+void api_rules_user_put(struct call *c) { change_rules(c, ACL_FOR_USERNAME, c->path[0]); }
+void api_rules_user_delete(struct call *c) { remove_rules(c, ACL_FOR_USERNAME, c->path[0]); }
 
-void api_rules_users_add(struct call *c)
-{
-    if (!has_no_source(c))
-        add_all_rules(c, ACL_FOR_USERNAME, "username");
-}
-
-void api_rules_user(struct call *c)
-{
-    if (!has_no_source(c))
-        show_rules(c, ACL_FOR_USERNAME, "username");
-}
-
-void api_rules_user_put(struct call *c)
-{
-    if (!has_no_source(c))
-        change_rules(c, ACL_FOR_USERNAME);
-}
-
-void api_rules_user_delete(struct call *c)
-{
-    if (!has_nothing_to_delete(c))
-        remove_rules(c, ACL_FOR_USERNAME, c->path[0]);
-}
-
-void api_rules_clients(struct call *c)
-{
-    if (!has_no_source(c))
-        list_rules(c, ACL_FOR_CLIENTID, "clientid", "like_clientid");
-}
-
-void api_rules_clients_add(struct call *c)
-{
-    if (!has_no_source(c))
-        add_all_rules(c, ACL_FOR_CLIENTID, "clientid");
-}
-
-void api_rules_client(struct call *c)
-{
-    if (!has_no_source(c))
-        show_rules(c, ACL_FOR_CLIENTID, "clientid");
-}
-
-void api_rules_client_put(struct call *c)
-{
-    if (!has_no_source(c))
-        change_rules(c, ACL_FOR_CLIENTID);
-}
-
-void api_rules_client_delete(struct call *c)
-{
-    if (!has_nothing_to_delete(c))
-        remove_rules(c, ACL_FOR_CLIENTID, c->path[0]);
-}
+void api_rules_clients(struct call *c) { list_rules(c, ACL_FOR_CLIENTID, "clientid", "like_clientid"); }
+void api_rules_clients_add(struct call *c) { add_all_rules(c, ACL_FOR_CLIENTID, "clientid"); }
+void api_rules_client(struct call *c) { show_rules(c, ACL_FOR_CLIENTID, "clientid"); }
+void api_rules_client_put(struct call *c) { change_rules(c, ACL_FOR_CLIENTID, c->path[0]); }
+void api_rules_client_delete(struct call *c) { remove_rules(c, ACL_FOR_CLIENTID, c->path[0]); }
 
 void api_rules_all(struct call *c)
 {
@@ -425,14 +387,5 @@ void api_rules_all(struct call *c)
     reply_json(c, 200, json_pack("{s:o}", "rules", rules ? defaults_of_access_rules(rules) : json_array()));
 }
 
-void api_rules_all_put(struct call *c)
-{
-    if (!has_no_source(c) && put_rules(c, ACL_FOR_ALL, VIEW(""), json_object_get(c->body, "rules")))
-        reply_nothing(c);
-}
-
-void api_rules_all_delete(struct call *c)
-{
-    if (!has_nothing_to_delete(c))
-        remove_rules(c, ACL_FOR_ALL, VIEW(""));
-}
+void api_rules_all_put(struct call *c) { change_rules(c, ACL_FOR_ALL, VIEW("")); }
+void api_rules_all_delete(struct call *c) { remove_rules(c, ACL_FOR_ALL, VIEW("")); }

@@ -45,17 +45,6 @@ static void name_of(enum metric m, char *out, size_t size)
     figures_underscores(metric_table[m].name, out, size);
 }
 
-static bool is_stat(const char *gauge)
-{
-    for (size_t i = 0; i < stats_count(); i++) {
-        size_t len = strlen(stats_get(i).name);
-
-        if (strncmp(gauge, stats_get(i).name, len) == 0 && strcmp(gauge + len, ".count") == 0)
-            return true;
-    }
-    return false;
-}
-
 static void put_stats(struct figures *f)
 {
     char name[96];
@@ -80,7 +69,7 @@ static void put_metrics(struct figures *f)
     char name[96];
 
     for (unsigned i = 0; i < METRIC_COUNT; i++) {
-        if (metric_table[i].gauge && is_stat(metric_table[i].name))
+        if (metric_table[i].gauge && stats_has_gauge(metric_table[i].name))
             continue;
         name_of((enum metric)i, name, sizeof(name));
         figures_one(f, name, metric_table[i].gauge ? "gauge" : "counter", metric_table[i].text,

@@ -59,17 +59,6 @@ static json_t *histogram(enum histogram h, uint64_t from_us, uint64_t now_us)
                      counts, "explicitBounds", bounds, "aggregationTemporality", (int)CUMULATIVE);
 }
 
-static bool is_stat(const char *name)
-{
-    for (size_t i = 0; i < stats_count(); i++) {
-        size_t len = strlen(stats_get(i).name);
-
-        if (strncmp(name, stats_get(i).name, len) == 0 && strcmp(name + len, ".count") == 0)
-            return true;
-    }
-    return false;
-}
-
 json_t *otel_metrics(uint64_t started_unix_us)
 {
     uint64_t now_us = clock_unix_us();
@@ -90,7 +79,7 @@ json_t *otel_metrics(uint64_t started_unix_us)
 
         if (!metric_table[i].gauge)
             (void)json_array_append_new(all, counter(m, started_unix_us, now_us));
-        else if (!is_stat(metric_table[i].name))
+        else if (!stats_has_gauge(metric_table[i].name))
             (void)json_array_append_new(
                 all, gauge(metric_table[i].name, metric_table[i].text, metric_get(m), started_unix_us, now_us));
     }

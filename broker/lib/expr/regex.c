@@ -190,16 +190,6 @@ static bool is_digit(char c)
     return c >= '0' && c <= '9';
 }
 
-void regex_expand(struct view text, const struct regex_groups *groups, struct buffer *out)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        if (text.p[i] == '$' && i + 1 < text.len && is_digit(text.p[i + 1]))
-            append_group(groups, text.p[++i], out);
-        else
-            buffer_append(out, text.p + i, 1);
-    }
-}
-
 static void append_replacement(struct view by, const struct regex_groups *groups, struct buffer *out)
 {
     for (size_t i = 0; i < by.len; i++) {

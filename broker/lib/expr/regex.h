@@ -35,10 +35,6 @@ void regex_free(struct regex *r);
 MUST_USE enum regex_result regex_search(const struct regex *r, struct view subject, size_t from,
                                         struct regex_groups *groups);
 
-/* Appends `text` with $1 ... $9 replaced by the groups ($0: the whole match); a group that took no
- * part is empty. Any other '$' stands for itself. */
-void regex_expand(struct view text, const struct regex_groups *groups, struct buffer *out);
-
 /* Appends the subject with every match replaced. In `by`, \1 ... \9 and & are the groups and the
  * whole match, \\ and \& the characters. REGEX_MATCH: something was replaced; REGEX_NO_MATCH: what
  * was appended is the subject; REGEX_TOO_HARD (or more than REGEX_REPLACE_MAX): nothing was appended. */

@@ -38,33 +38,6 @@ static void test_groups_are_views_into_the_subject(void **state)
     regex_free(NULL);
 }
 
-static void test_expanding_a_rewritten_topic(void **state)
-{
-    static const struct { const char *pattern, *subject, *text, *result; } cases[] = {
-        { "^y/(.+)/z/(.+)$", "y/a/z/b", "y/z/$2", "y/z/b" },
-        { "^x/y/(.+)$", "x/y/1", "z/y/x/$1", "z/y/x/1" },
-        { "(a)(b)?(c)", "ac", "[$1|$2|$3|$4|$0]", "[a||c||ac]" },
-        { "(a)", "a", "$", "$" },
-        { "(a)", "a", "$$1 ${clientid} $x", "$a ${clientid} $x" },
-        { "(a)", "a", "$10", "a0" },
-        { "(.)(.)(.)(.)(.)(.)(.)(.)(.)(.)(.)", "abcdefghijk", "$9$1", "ia" },
-    };
-
-    (void)state;
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct regex       *r = compile(cases[i].pattern);
-        struct regex_groups g;
-        struct buffer       b;
-
-        buffer_init(&b);
-        assert_int_equal(regex_search(r, view_of(cases[i].subject), 0, &g), REGEX_MATCH);
-        regex_expand(view_of(cases[i].text), &g, &b);
-        assert_true(view_eq_str(buffer_view(&b), cases[i].result));
-        buffer_fini(&b);
-        regex_free(r);
-    }
-}
-
 static void test_replacing_every_match(void **state)
 {
     static const struct { const char *pattern, *subject, *by, *result; enum regex_result found; } cases[] = {
@@ -184,7 +157,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_groups_are_views_into_the_subject),
-        cmocka_unit_test(test_expanding_a_rewritten_topic),
         cmocka_unit_test(test_replacing_every_match),
         cmocka_unit_test(test_a_bad_pattern_is_explained),
         cmocka_unit_test(test_no_pattern_runs_for_ever),
