@@ -425,7 +425,7 @@ static struct publish_outcome to_log(struct worker *w, struct publish_request *r
                               .is_pending_qos0 = m->is_for_absent && !r->again,
                               .retained = m->flags & MESSAGE_RETAINED ? m : NULL };
 
-    if (w->hold && hold_is_watched(w) && m->flags & MESSAGE_STORED && router_log_wish(w, m).must)
+    if (w->hold && hold_is_watched(w) && m->flags & MESSAGE_STORED && router_log_keeps_for_good(w, m))
         hold_note_receiver(w);
     wait_for_log(w, r, &p);
     log_channel_add(channel, m, &p);

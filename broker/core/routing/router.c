@@ -6,6 +6,7 @@
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/session/durable_session.h"
 #include "broker/core/durable/session/qos0_cutoff.h"
+#include "broker/core/durable/stream/collection.h"
 #include "broker/core/durable/stream/stream_reader.h"
 #include "broker/core/hook.h"
 #include "broker/core/peers/forward_throttle.h"
@@ -19,6 +20,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/message.h"
+#include "broker/lib/mqtt/topic.h"
 #include "storage/shard/placement.h"
 
 /* Gives back the reference. */
@@ -319,6 +321,38 @@ struct log_wish router_log_wish(struct worker *w, const struct message *m)
         return (struct log_wish){ .must = true };
     wish.away = max_u32(wish.away, remote.away);    /* a wide filter is in both */
     return wish;
+}
+
+static bool has_acknowledging_session(struct worker *w, const struct message *m)
+{
+    const struct topic_route *route = match(w, m);
+    bool                      found = false;
+
+    for (uint32_t i = 0; i < route->count; i++) {
+        uint32_t                    count;
+        struct topic_member *const *members = filter_entry_members(route->entries[i], TOPIC_SLOT_GLOBAL, &count);
+
+        for (uint32_t k = 0; k < count; k++) {
+            if (members[k]->spare[0] == GLOBAL_LOG_INTEREST || members[k]->spare[0] == GLOBAL_GROUP_INTEREST)
+                found |= log_interest_acknowledges(members[k]);
+        }
+    }
+    return found;
+}
+
+bool router_log_keeps_for_good(struct worker *w, const struct message *m)
+{
+    struct collection_list all = collections_list(w->broker);
+    size_t                 matching = 0, last_value = 0;
+
+    for (size_t i = 0; i < all.count; i++) {
+        bool matches = topic_matches(all.items[i]->filter, message_topic(m));
+
+        matching += matches;
+        last_value += matches && all.items[i]->rules.flags & COLLECTION_LAST_VALUE;
+    }
+    collection_list_fini(&all);
+    return router_log_wish(w, m).must && (last_value == 0 || last_value < matching || has_acknowledging_session(w, m));
 }
 
 static bool has_remote_filter(const struct worker *w, const struct message *m)

@@ -21,6 +21,9 @@ struct log_wish {
     uint32_t away;    /* else: subscriptions that would get it at QoS 0, if their clients were here */
 };
 struct log_wish router_log_wish(struct worker *w, const struct message *m);
+/* Whether the log keeps it for somebody, and no later message can replace it there, as in a last-value stream or queue. It looks
+ * at every stream and queue, so it is not for each publish. */
+bool router_log_keeps_for_good(struct worker *w, const struct message *m);
 /* Whether a subscription on any node would get it, that of an offline session included. */
 bool router_has_subscriber(struct worker *w, const struct message *m);
 /* Whether a client that is connected to this node may be waiting to get it from the log. In doubt, true. */

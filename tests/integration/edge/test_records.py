@@ -173,18 +173,23 @@ def test_nothing_is_acknowledged_while_the_disk_hangs(tmp_path: Path) -> None:
 
 
 def test_a_part_waits_until_something_stores_its_record() -> None:
-    """A connected subscriber does not, and neither does the input of a window."""
+    """A connected subscriber does not, and neither does the input of a window or a last-value stream."""
     window = """rule_engine.rules.count { sql = "SELECT count(*) AS n FROM 'plant/#' GROUP BY TumblingWindow(hour, 1)", actions = [{ function = console }] }"""
     with ModbusStation() as plc, Broker(STREAMS + window + "\n" + plc.device("press", "plant/press", PATIENT)) as broker, \
             client(broker, "live", TOPIC) as live:
+        ok(broker, "streams", "create", "latest", "plant/#", '{"is_lastvalue": true, "key_expression": "message.topic"}')
         plc.make(1)
         first, second = (json.loads(live.message().payload) for _ in range(2))
-        assert f"{TOPIC}: no stream, queue, durable session, link or action" in eventually(lambda: alarm_of(broker))
+        assert f"{TOPIC}: no regular stream or queue, durable session, link or action" in eventually(lambda: alarm_of(broker))
         assert plc.writes("count_ack") == []
         ok(broker, "streams", "create", "parts", "plant/+/records/#")
         await_parts(plc, 1)
-        assert [r["id"] for r in stored(broker)] == [first["id"]] == [second["id"]]
+        assert {r["id"] for r in stored(broker)} == {first["id"]} == {second["id"]}
         eventually(lambda: not alarm_of(broker))
+        ok(broker, "streams", "delete", "parts")
+        client(broker, "mes", TOPIC, durable=True).close()
+        plc.make(1)
+        await_parts(plc, 2)
 
 
 @pytest.mark.parametrize("receiver", ["link", "action"])
@@ -206,9 +211,10 @@ def test_after_a_crash_a_repeat_has_the_same_id_and_the_next_part_another(handsh
         ok(broker, "streams", "create", "parts", "plant/+/records/#")
         plc.make(2)
         await_parts(plc, 2)
-        eventually(lambda: handshake != "level" or len(relay.writes()) == 4)
-        before = len(relay.writes())
-        setattr(relay, "mutes" if is_written else "drops", lambda request: request.function > 4)
+        before = 4 if handshake == "level" else 2
+        eventually(lambda: len(relay.writes()) == before)
+        relay.drops = lambda request: request.function > 4 and not is_written
+        relay.mutes = lambda request: request.function > 4 and len(relay.writes()) > before
         plc.make(2)
         eventually(lambda: len(relay.writes()) > before)
         broker.kill9()
