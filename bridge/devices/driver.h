@@ -150,6 +150,7 @@ struct request {
     const struct tag *tags;   /* READ, CHANGE */
     uint32_t          tag_count;
     const uint32_t   *old_indexes; /* CHANGE: for each of `tags`, its index so far, or DEVICE_NEW_TAG */
+    const uint32_t   *indexes;     /* READ: for each of `tags`, the configured tag that it is; or NULL */
     const char       *address;     /* BROWSE */
     const char       *fingerprint; /* TRUST: SHA-256 in lower-case hex that the certificate must have; "": any */
 };

@@ -64,6 +64,7 @@ struct record_settings {
     uint32_t trigger_index, acknowledge_index; /* without `acknowledge`, both are the trigger's */
     /* Copies, in the order of reading: the acknowledgement, the trigger, each of `tags`, and the trigger again. */
     struct tag *read_order;
+    uint32_t   *read_indexes; /* of those, among the device's tags */
 };
 enum { RECORD_HANDSHAKE_TAGS = 2 };
 

@@ -16,7 +16,7 @@ struct own_request {
     json_t           *value;
     struct rounding   rounding;
     struct tag       *tags;
-    uint32_t         *old_indexes;
+    uint32_t         *old_indexes, *indexes;
     struct conf_arena arena;
     struct buffer     output;
 };
@@ -46,6 +46,8 @@ void request_receive(struct device *d, struct cursor *body)
     }
     if (r->kind == REQUEST_CHANGE)
         r->old_indexes = o->old_indexes = memcpy(mem_alloc(text.len + 1), text.p, text.len);
+    else if (r->kind == REQUEST_READ && text.len > 0)
+        r->indexes = o->indexes = memcpy(mem_alloc(text.len), text.p, text.len);
     else if (r->kind == REQUEST_WRITE)
         r->value = o->value = json_text_read(text, JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, NULL);
     else
@@ -182,5 +184,6 @@ void request_finish(struct request *r, enum command_result result, const char *d
     conf_arena_fini(&o->arena);
     free(o->tags);
     free(o->old_indexes);
+    free(o->indexes);
     free(o);
 }

@@ -14,38 +14,40 @@ struct record_reader {
     const struct conf_value *record;
 };
 
-/* Copies the tag to *out, and returns its index. */
-static uint32_t find_tag(const struct record_reader *r, const char *key, const char *name, struct tag *out)
+/* Puts the tag at this position of the record's read_order, and returns its index. */
+static uint32_t find_tag(const struct record_reader *r, const char *key, const char *name,
+                         struct record_settings *record, size_t position)
 {
-    const json_t *index = json_object_get(r->tag_indexes, name);
+    const json_t *found = json_object_get(r->tag_indexes, name);
+    uint32_t      index = (uint32_t)json_integer_value(found);
 
-    if (!index) {
+    if (!found)
         keys_report(r->keys, r->record, key, "the device has no valid tag %.300s", name);
-        return 0;
-    }
-    *out = r->device->tags[json_integer_value(index)];
-    if (out->window_ms)
+    else if (r->device->tags[index].window_ms)
         keys_report(r->keys, r->record, key, "the tag %s has a window, so it has no single value", name);
-    return (uint32_t)json_integer_value(index);
+    else
+        record->read_order[position] = r->device->tags[index];
+    return record->read_indexes[position] = index;
 }
 
 static void find_tags(const struct record_reader *r, struct record_settings *record)
 {
-    size_t      count = record->tags.count;
-    struct tag *order = conf_arena_alloc(r->keys->arena, (RECORD_HANDSHAKE_TAGS + count + 1) * sizeof(*order));
+    size_t count = record->tags.count, last = RECORD_HANDSHAKE_TAGS + count;
 
-    record->read_order = order;
-    record->trigger_index = record->acknowledge_index = find_tag(r, "trigger", record->trigger, &order[1]);
+    record->read_order = conf_arena_alloc(r->keys->arena, (last + 1) * sizeof(*record->read_order));
+    record->read_indexes = conf_arena_alloc(r->keys->arena, (last + 1) * sizeof(*record->read_indexes));
+    record->trigger_index = record->acknowledge_index = find_tag(r, "trigger", record->trigger, record, 1);
     if (record->acknowledge)
-        record->acknowledge_index = find_tag(r, "acknowledge", record->acknowledge, &order[0]);
+        record->acknowledge_index = find_tag(r, "acknowledge", record->acknowledge, record, 0);
     for (size_t i = 0; i < count; i++) {
-        (void)find_tag(r, "tags", record->tags.items[i], &order[RECORD_HANDSHAKE_TAGS + i]);
+        (void)find_tag(r, "tags", record->tags.items[i], record, RECORD_HANDSHAKE_TAGS + i);
         for (size_t k = 0; k < i; k++) {
             if (strcmp(record->tags.items[k], record->tags.items[i]) == 0)
                 keys_report(r->keys, r->record, "tags", "names %.300s twice", record->tags.items[i]);
         }
     }
-    order[RECORD_HANDSHAKE_TAGS + count] = order[1];
+    record->read_order[last] = record->read_order[1];
+    record->read_indexes[last] = record->trigger_index;
 }
 
 /* The acknowledgement of `a` would release the PLC before `b` is stored. */

@@ -42,6 +42,14 @@ static void add_reading(struct opcua_session *s, struct request *r, uint32_t ind
     buffer_fini(&storage);
 }
 
+/* A variable that the session has resolved takes one call in place of three. NULL: the tag is no such one. */
+static const struct opcua_tag *find_resolved(const struct opcua_session *s, const struct request *r, uint32_t index)
+{
+    const struct opcua_tag *t = r->indexes ? &s->tags[r->indexes[index]] : NULL;
+
+    return t && t->kind == OPCUA_VARIABLE ? t : NULL;
+}
+
 static void read_some_tags(struct opcua_session *s, struct request *r, uint32_t first, uint32_t count)
 {
     struct opcua_tag tags[NODES_PER_STEP] = { 0 };
@@ -49,6 +57,10 @@ static void read_some_tags(struct opcua_session *s, struct request *r, uint32_t 
     size_t           node_count = 0, done = 0;
     UA_DataValue    *results;
 
+    for (uint32_t i = 0; i < count; i++) {
+        if (find_resolved(s, r, first + i))
+            tags[i] = *find_resolved(s, r, first + i); /* borrowed */
+    }
     opcua_resolve_tags(s, r->tags + first, tags, count);
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t k = 0; k < tags[i].item_count; k++, node_count++)
@@ -58,7 +70,8 @@ static void read_some_tags(struct opcua_session *s, struct request *r, uint32_t 
     for (uint32_t i = 0; i < count; i++) {
         add_reading(s, r, first + i, &tags[i], results + done);
         done += tags[i].item_count;
-        opcua_tag_fini(&tags[i]);
+        if (!find_resolved(s, r, first + i))
+            opcua_tag_fini(&tags[i]);
     }
     opcua_results_free(results, node_count);
     buffer_fini(&nodes);

@@ -32,7 +32,7 @@ struct process_request {
     enum request_kind kind;
     uint64_t          valid_ms; /* it expires so long from now */
     uint32_t          tag;
-    struct view       text; /* the value, address or fingerprint */
+    struct view       text; /* the value, address or fingerprint; or the indexes of struct request */
     const struct tag *tags;
     uint32_t          tag_count;
 };

@@ -207,15 +207,19 @@ static void ask_device(struct record *r, enum record_step step, struct process_r
     process_ask(r->device, &request, on_answer, r);
 }
 
-static void read_tags(struct record *r, enum record_step step, const struct tag *tags, size_t count)
+/* `first` is a position of read_order. */
+static void read_tags(struct record *r, enum record_step step, size_t first, size_t count)
 {
-    ask_device(r, step, (struct process_request){ .kind = REQUEST_READ, .tags = tags, .tag_count = (uint32_t)count });
+    struct view indexes = { (const char *)(r->settings->read_indexes + first), count * sizeof(uint32_t) };
+
+    ask_device(r, step,
+               (struct process_request){ .kind = REQUEST_READ, .text = indexes, .tags = r->settings->read_order + first, .tag_count = (uint32_t)count });
 }
 
 /* The values are read only after the trigger has been seen, because a device may answer the tags of one request in any order. */
 static void read_values(struct record *r)
 {
-    read_tags(r, STEP_READING, r->settings->read_order + RECORD_HANDSHAKE_TAGS, r->settings->tags.count + 1);
+    read_tags(r, STEP_READING, RECORD_HANDSHAKE_TAGS, r->settings->tags.count + 1);
 }
 
 static void save_id(struct record *r)
@@ -288,7 +292,7 @@ static void after_rest(struct record *r)
         begin_step(r, STEP_SAVING);
         save_id(r);
     } else {
-        read_tags(r, STEP_CHECKING, r->settings->read_order, RECORD_HANDSHAKE_TAGS);
+        read_tags(r, STEP_CHECKING, 0, RECORD_HANDSHAKE_TAGS);
     }
 }
 
@@ -354,7 +358,7 @@ static void after_store(struct record *r)
     if (!r->settings->acknowledge)
         succeed(r);
     else if (!r->is_stored)
-        fail(r, "no stream, queue, durable session, link or action stores its topic");
+        fail(r, "no regular stream or queue, durable session, link or action stores its topic");
     else if (r->has_news && clock_monotonic_ms() - r->step_ms > SLOW_STORE_MS)
         after_rest(r);
     else
