@@ -51,7 +51,7 @@ void record_id_advance(struct record_id *id, uint64_t trigger)
     uint8_t input[sizeof(id->bytes) + 8], digest[SHA256_DIGEST_LENGTH];
 
     memcpy(input, id->bytes, sizeof(id->bytes));
-    (void)le_put(input + sizeof(id->bytes), trigger, 8);
+    (void)le_put(input + sizeof(id->bytes), trigger ? trigger : random_u64(), 8);
     memcpy(id->bytes, SHA256(input, sizeof(input), digest), sizeof(id->bytes));
     id->trigger = trigger;
     id->is_unsaved = true;

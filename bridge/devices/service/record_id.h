@@ -3,7 +3,8 @@
  * record_id.h - the ID of a record's latest part, kept so that a repeat has the same ID after a crash or a failover.
  *
  * Each ID is a hash of the one before it and of the trigger's value. So the next ID can be published while it is being saved: if
- * the save is lost, the same ID is computed again. Only the first one is random, and must be on disk before it is used.
+ * the save is lost, the same ID is computed again. The first one is random, and so is the one between two parts of a rising trigger,
+ * which a copy of the disk would otherwise repeat for ever. These must be on disk before the next one is published.
  *
  *   key      device | NUL | NUL | record          in command_log.h, where no command's id has a NUL
  *   text     id:16 | trigger:8 | values:8 | plc_resets:1 | saved:8           little-endian; the time in ms since 1970

@@ -1,6 +1,7 @@
 """A record for each part: the handshakes with PLCs that count their parts and the broker's writes."""
 import json
 import os
+import shutil
 import struct
 from collections import Counter
 from collections.abc import Iterator
@@ -226,6 +227,27 @@ def test_after_a_crash_a_repeat_has_the_same_id_and_the_next_part_another(handsh
         records = stored(broker)
     assert [r["values"]["serial"] - FIRST_SERIAL for r in records] == ([0, 1, 2, 3] if is_written else [0, 1, 2, 2, 3])
     assert len({r["id"] for r in records}) == len({(r["id"], r["values"]["serial"]) for r in records}) == 4
+
+
+def test_parts_after_a_restore_get_no_id_of_those_after_the_backup(tmp_path: Path) -> None:
+    def run_part(count: int) -> str:
+        plc.make(1)
+        eventually(lambda: plc.writes("done_ack") == [1, 0] * count)
+        record = stored(broker)[-1]
+        broker.stop()
+        return str(record["id"])
+
+    with ModbusStation("level") as plc, Broker(STREAMS + plc.device("press", "plant/press", PATIENT)) as broker:
+        ok(broker, "streams", "create", "parts", "plant/+/records/#")
+        ids = [run_part(1)]
+        shutil.copytree(broker.data_dir / "store", tmp_path / "store")
+        broker.start()
+        ids.append(run_part(2))
+        shutil.rmtree(broker.data_dir / "store")
+        shutil.copytree(tmp_path / "store", broker.data_dir / "store")
+        (broker.data_dir / "store/restored").touch()    # as a restore leaves it
+        broker.start()
+        assert len({*ids, run_part(3)}) == 3
 
 
 @pytest.mark.slow
