@@ -183,7 +183,7 @@ static void put_device(struct buffer *out, bool is_first, const struct live_devi
         put_state(out, d->model);
     put_problem(out,
                 d->is_outdated ? "The device runs with its earlier settings, and denies commands"
-                               : "Wrong tags are left out",
+                               : "Wrong tags and records are left out",
                 problem_of(s->name));
     buffer_printf(out, ",\"tag_count\":%u,\"can_browse\":%s,\"can_trust\":%s", s->tag_count,
                   s->driver->can_browse ? "true" : "false", s->driver->can_trust ? "true" : "false");

@@ -38,7 +38,7 @@ struct record_id record_id_load(const char *device, const char *record)
         id.bytes[i] = read_u8(&c);
     id.trigger = read_le(&c, 8);
     id.values = read_le(&c, 8);
-    id.plc_resets = read_u8(&c) != 0;
+    id.cleared_by = (enum cleared_by)read_u8(&c);
     if (predates_restore(read_le(&c, 8)) || cursor_failed(&c))
         id = record_id_random();
     buffer_fini(&key);
@@ -67,7 +67,7 @@ void record_id_save(const struct record_id *id, const char *device, const char *
     buffer_append(&text, id->bytes, sizeof(id->bytes));
     put_le(&text, id->trigger, 8);
     put_le(&text, id->values, 8);
-    put_le(&text, id->plc_resets, 1);
+    put_le(&text, id->cleared_by, 1);
     put_le(&text, clock_unix_ms(), 8);
     row.text = buffer_view(&text);
     command_log_put(buffer_view(&key), &row, done, arg);

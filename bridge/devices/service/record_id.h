@@ -7,19 +7,22 @@
  * which a copy of the disk would otherwise repeat for ever. These must be on disk before the next one is published.
  *
  *   key      device | NUL | NUL | record          in command_log.h, where no command's id has a NUL
- *   text     id:16 | trigger:8 | values:8 | plc_resets:1 | saved:8           little-endian; the time in ms since 1970
+ *   text     id:16 | trigger:8 | values:8 | cleared_by:1 | saved:8           little-endian; the time in ms since 1970
  *
  * Threads    the service's worker.
  */
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/status.h"
 
+/* Who has been seen to clear the acknowledgement of a rising trigger. The PLC counts for good. */
+enum cleared_by { CLEARED_BY_NOBODY, CLEARED_BY_BROKER, CLEARED_BY_PLC };
+
 struct record_id {
-    uint8_t  bytes[16];
-    uint64_t trigger;    /* a hash of the trigger's value; 0: a rising trigger has no open part */
-    uint64_t values;     /* a hash of the record's values */
-    bool     plc_resets; /* the PLC has been seen to clear the acknowledgement itself */
-    bool     is_unsaved;
+    uint8_t         bytes[16];
+    uint64_t        trigger; /* a hash of the trigger's value; 0: a rising trigger has no open part */
+    uint64_t        values;  /* a hash of the record's values */
+    enum cleared_by cleared_by;
+    bool            is_unsaved;
 };
 
 struct record_id record_id_random(void);

@@ -94,10 +94,10 @@ static void begin_next_id(struct record *r, uint64_t trigger)
     r->is_stored = r->is_acknowledged = false;
 }
 
-/* If the acknowledgement does not stay set, a repeat and the next part look alike. Only their values tell them apart. */
+/* Unless the acknowledgement is known to stay set, a repeat and the next part look alike. Only their values tell them apart. */
 static void identify_part(struct record *r, uint64_t values)
 {
-    bool may_be_next = resets_trigger(r) || r->id.plc_resets;
+    bool may_be_next = is_rising(r, r->expected.trigger) && r->id.cleared_by != CLEARED_BY_BROKER;
 
     if (!r->settings->acknowledge || r->id.trigger != trigger_hash(r) || (may_be_next && r->id.values != values))
         begin_next_id(r, trigger_hash(r));
@@ -309,7 +309,8 @@ static void after_check(struct record *r)
         fail(r, "its trigger or its acknowledgement has no good, single value");
         return;
     }
-    r->id.plc_resets |= is_rising(r, h->trigger) && was_acknowledged && !h->acknowledge.is_high;
+    if (was_acknowledged && !h->acknowledge.is_high)
+        r->id.cleared_by = CLEARED_BY_PLC;
     idle_hash = is_rising(r, h->trigger) ? 0 : h->trigger.hash;
     if (has_waiting_part(r)) {
         read_values(r);
@@ -372,6 +373,8 @@ static void after_acknowledgement(struct record *r)
     r->expected.trigger.is_high &= !resets_trigger(r);
     r->expected.acknowledge.is_high = r->expected.trigger.is_high;
     r->is_acknowledged = r->is_stored;
+    if (r->id.trigger == 0 && r->id.cleared_by == CLEARED_BY_NOBODY)
+        r->id.cleared_by = CLEARED_BY_BROKER;
     if (was_rewritten) {
         fail(r, "the tag of its acknowledgement does not keep the trigger's value");
     } else if (is_rising(r, r->expected.trigger) && r->id.trigger != 0) {

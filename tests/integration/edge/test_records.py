@@ -23,7 +23,7 @@ from support.nodes.federation_peers import client, linking
 from support.opcua.plc import Plc, require_driver
 from support.opcua.station import Station
 from support.servers.authority import Authority
-from support.servers.modbus import Relay
+from support.servers.modbus import Relay, Request
 from support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("records")
@@ -69,7 +69,8 @@ def assert_one_record_for_each_part(gateway: Station, plc: PartStation) -> None:
         plc.make(6)
         await_parts(plc, 6)
         expected = {"counter": [1, 2, 3, 4, 5, 6], "level": [1, 0] * 6, "self": [1] * 6, "reset": [0] * 6}[plc.handshake]
-        eventually(lambda: plc.writes(plc.acknowledge) == expected)
+        # The broker may clear an acknowledgement just as the PLC does.
+        eventually(lambda: [value for value in plc.writes(plc.acknowledge) if value or plc.handshake != "self"] == expected)
     records = stored(gateway, device.topic)
     assert [r["values"] for r in records] == [{"serial": n, "torque": torque_of(n), "temperature": 0} for n in plc.made()]
     assert [r["trigger"] for r in records] == (expected if plc.handshake == "counter" else [True] * 6)
@@ -207,17 +208,22 @@ def test_a_receiver_that_is_away_stores_the_record(receiver: str, tmp_path: Path
 @pytest.mark.parametrize("handshake, is_written", [("counter", False), ("level", False), ("level", True), ("reset", False), ("reset", True), ("self", True)])
 def test_after_a_crash_a_repeat_has_the_same_id_and_the_next_part_another(handshake: str, is_written: bool) -> None:
     """The broker is killed while it waits for the answer to the third acknowledgement, which has reached the PLC or not."""
+    def is_acknowledgement(request: Request) -> bool:
+        return bool(request.function > 4 and (request.count or handshake == "reset"))
+
+    def acknowledgements() -> int:
+        return sum(map(is_acknowledgement, relay.writes()))
+
     with ModbusStation(handshake) as plc, Relay(plc.port) as relay, \
             Broker(STREAMS + plc.device("press", "plant/press", PATIENT, relay.port)) as broker:
         ok(broker, "streams", "create", "parts", "plant/+/records/#")
         plc.make(2)
         await_parts(plc, 2)
-        before = 4 if handshake == "level" else 2
-        eventually(lambda: len(relay.writes()) == before)
-        relay.drops = lambda request: request.function > 4 and not is_written
-        relay.mutes = lambda request: request.function > 4 and len(relay.writes()) > before
+        eventually(lambda: acknowledgements() == 2 and (handshake != "level" or not relay.writes()[-1].count))
+        relay.drops = lambda request: is_acknowledgement(request) and not is_written
+        relay.mutes = lambda request: is_acknowledgement(request) and acknowledgements() > 2
         plc.make(2)
-        eventually(lambda: len(relay.writes()) > before)
+        eventually(lambda: acknowledgements() > 2)
         broker.kill9()
         relay.mutes = relay.drops = lambda request: False
         if handshake in ("counter", "level"):
@@ -227,6 +233,17 @@ def test_after_a_crash_a_repeat_has_the_same_id_and_the_next_part_another(handsh
         records = stored(broker)
     assert [r["values"]["serial"] - FIRST_SERIAL for r in records] == ([0, 1, 2, 3] if is_written else [0, 1, 2, 2, 3])
     assert len({r["id"] for r in records}) == len({(r["id"], r["values"]["serial"]) for r in records}) == 4
+
+
+def test_a_first_part_whose_acknowledgement_gets_no_answer_does_not_share_its_id(gateway: Station) -> None:
+    """The broker does not know yet that this PLC clears the acknowledgement itself."""
+    with ModbusStation("self") as plc, Relay(plc.port) as relay:
+        relay.mutes = lambda request: request.function > 4 and len(relay.writes()) == 1
+        with reading(gateway, plc, "timeout = 3s", relay.port) as device:
+            plc.make(2)
+            await_parts(plc, 2)
+    records = stored(gateway, device.topic)
+    assert len({r["id"] for r in records}) == len({r["values"]["serial"] for r in records}) == 2
 
 
 def test_parts_after_a_restore_get_no_id_of_those_after_the_backup(tmp_path: Path) -> None:
