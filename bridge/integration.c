@@ -140,10 +140,10 @@ static void start(struct broker *b, struct integration_entry *e)
 {
     bool ok = true;
 
-    if (!e->link || e->link->_thread)
+    if (!e->link || e->link->mailbox)
         return;
     switch (e->role) {
-    case CONDUIT_ACTION: ok = conduit_start(e->link, sender_run, sink_of_entry(e)); break;
+    case CONDUIT_ACTION: ok = conduit_start(e->link, sender_step, sink_of_entry(e)); break;
     case CONDUIT_SOURCE: ok = conduit_start(e->link, receiver_run, b); break;
     default: ok = conduit_start(e->link, conduit_watch, b); break;
     }

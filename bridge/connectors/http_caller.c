@@ -67,8 +67,9 @@ void http_caller_ask(struct http_caller *c, struct http_request *r)
     r->letter.open = open_answered;
     if (!http_caller_send(c, r)) {
         buffer_init(&r->answer);
+        if (r->st != ST_BUSY)
+            (void)snprintf(r->error, sizeof(r->error), "the node stops");
         r->st = ST_CLOSED;
-        (void)snprintf(r->error, sizeof(r->error), "the node stops");
         return;
     }
     while (r->letter.open)

@@ -13,6 +13,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/thread.h"
+#include "broker/lib/base/os/thread_cache.h"
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/random.h"
 #include "broker/lib/base/text/unicode.h"
@@ -23,6 +24,7 @@
 
 enum {
     REST_MIN_MS = 500,
+    LINGER_MS = 10,                /* a busy conduit keeps its thread while it waits for so long */
     REBUILD_FIRST_MS = 30000,
     REBUILD_MAX_MS = 600000,
     SETTINGS_REST_MS = 30000,
@@ -289,7 +291,7 @@ const char *conduit_state_word(enum conduit_state state)
 
 /* ---- waiting ---- */
 
-void conduit_wait(struct conduit *l, uint64_t until_ms)
+bool conduit_wait(struct conduit *l, uint64_t until_ms)
 {
     struct mailbox *m = l->mailbox;
     uint64_t        now_ms = clock_monotonic_ms();
@@ -301,7 +303,7 @@ void conduit_wait(struct conduit *l, uint64_t until_ms)
         mailbox_woken(m);
         mailbox_clear_event(m);
     }
-    (void)mailbox_drain(m, l);
+    return mailbox_drain(m, l) > 0;
 }
 
 /* ---- the link ---- */
@@ -427,14 +429,13 @@ bool conduit_up(struct conduit *l)
 void conduit_hurry(struct conduit *l)
 {
     atomic_store(&l->_hurry, true);
-    if (l->_thread)
+    if (l->mailbox)
         mailbox_wake(l->mailbox);
 }
 
-void conduit_rest(struct conduit *l)
+uint64_t conduit_retry_ms(const struct conduit *l)
 {
-    if (!atomic_load(&l->stopping))
-        conduit_wait(l, min_u64(max_u64(l->_next_ms, 1), clock_monotonic_ms() + 1000));
+    return atomic_load(&l->stopping) ? 0 : min_u64(l->_next_ms, clock_monotonic_ms() + 1000);
 }
 
 void conduit_check(struct conduit *l)
@@ -451,13 +452,13 @@ void conduit_check(struct conduit *l)
         conduit_failed(l, true, 0, error);
 }
 
-void conduit_watch(struct conduit *l)
+uint64_t conduit_watch(struct conduit *l)
 {
-    while (!atomic_load(&l->stopping)) {
-        if (conduit_up(l))
-            conduit_check(l);
-        conduit_wait(l, clock_monotonic_ms() + 1000);
-    }
+    if (atomic_load(&l->stopping))
+        return TASK_ENDED;
+    if (conduit_up(l))
+        conduit_check(l);
+    return clock_monotonic_ms() + 1000;
 }
 
 enum status conduit_probe(struct conduit *l, const atomic_bool *given_up, char *error, size_t size)
@@ -505,16 +506,19 @@ static struct mailbox *take_mailbox(void)
     return NULL;
 }
 
-static void give_mailbox_back(struct mailbox *mailbox)
+static void give_mailbox_back(struct conduit *l)
 {
-    struct kept_mailbox *m = CONTAINER_OF(mailbox, struct kept_mailbox, mailbox);
+    struct kept_mailbox *m = CONTAINER_OF(l->mailbox, struct kept_mailbox, mailbox);
 
+    l->mailbox = NULL;
     m->next = free_mailboxes;
     free_mailboxes = m;
 }
 
 void conduits_end(void)
 {
+    scheduler_end();
+    thread_cache_end();
     while (free_mailboxes) {
         struct kept_mailbox *m = free_mailboxes;
 
@@ -524,37 +528,69 @@ void conduits_end(void)
     }
 }
 
-/* ---- the thread ---- */
+/* ---- steps ---- */
 
-static void *run(void *arg)
+/* Until it has to wait, or has ended. */
+static uint64_t run_steps(struct conduit *l)
 {
-    struct conduit *l = arg;
+    bool     is_busy = conduit_wait(l, 0);
+    uint64_t until_ms;
 
+    while ((until_ms = l->_step(l)) != TASK_ENDED) {
+        if (until_ms == 0 || atomic_load(&l->stopping))
+            continue;
+        if (!is_busy && mailbox_may_sleep(l->mailbox))
+            break;
+        is_busy = conduit_wait(l, min_u64(until_ms, clock_monotonic_ms() + LINGER_MS));
+    }
+    return until_ms;
+}
+
+static uint64_t run_task(struct task *t)
+{
+    struct conduit *l = CONTAINER_OF(t, struct conduit, _task);
+    char            name[16];
+    uint64_t        until_ms;
+
+    (void)snprintf(name, sizeof(name), "%.15s", l->id);
+    (void)pthread_setname_np(pthread_self(), name);
     server_wait_unless(&l->stopping);
-    l->_run(l);
-    clear_alarm(l);
-    close_handle(l);
+    until_ms = run_steps(l);
+    if (until_ms == TASK_ENDED) {
+        clear_alarm(l);
+        close_handle(l);
+        (void)sem_post(&l->_ended);    /* it may be freed from here on */
+    }
+    server_wait_unless(NULL);
+    asked_rest_ms = 0;
+    return until_ms;
+}
+
+static void *run_source(void *task)
+{
+    (void)run_task(task);    /* its only step */
     return NULL;
 }
 
-bool conduit_start(struct conduit *l, void (*fn)(struct conduit *l), void *owner)
+bool conduit_start(struct conduit *l, conduit_step_fn *step, void *owner)
 {
-    l->_run = fn;
+    l->_step = step;
     l->owner = owner;
     l->mailbox = take_mailbox();
     if (!l->mailbox)
         return false;
-    if (thread_start(&l->_thread, l->id, run, l))
+    l->_task = (struct task){ .fd = l->mailbox->event_fd, .run = run_task };
+    (void)sem_init(&l->_ended, 0, 0);
+    if (l->role == CONDUIT_SOURCE ? thread_start(&l->_thread, l->id, run_source, &l->_task) : scheduler_add(&l->_task))
         return true;
-    l->_thread = 0;
-    give_mailbox_back(l->mailbox);
+    give_mailbox_back(l);
     return false;
 }
 
 void conduit_tell_to_stop(struct conduit *l)
 {
     atomic_store(&l->stopping, true);
-    if (l->_thread)
+    if (l->mailbox)
         mailbox_wake(l->mailbox);
 }
 
@@ -562,12 +598,11 @@ bool conduit_join(struct conduit *l, uint64_t deadline_ms)
 {
     struct timespec at = clock_deadline_at(CLOCK_MONOTONIC, deadline_ms);
 
-    if (!l->_thread)
+    if (!l->mailbox)
         return true;
-    if (!wait_for_thread(l->_thread, &at))
+    if (!(l->role == CONDUIT_SOURCE ? wait_for_thread(l->_thread, &at) : wait_for_semaphore(&l->_ended, &at)))
         return false;
-    l->_thread = 0;
-    give_mailbox_back(l->mailbox);
+    give_mailbox_back(l);
     return true;
 }
 

@@ -1,19 +1,23 @@
 #pragma once
 /*
- * conduit.h - one entry of connectors, actions or sources: its settings, its thread, its link to the server, how that is.
+ * conduit.h - one entry of connectors, actions or sources: its settings, its link to the server, and its status.
  *
  *     connecting ──► connected ◄──► disconnected          conduit_up() tries, no more often than its back-off says
  *
  * The back-off has jitter and goes from half a second to half a minute; nothing is
  * dropped by it, and whoever waits for it is woken when the node stops.
  *
- * Ownership  conduit_new() returns it, conduit_free() ends the thread and frees it.
- * Threads    new, start, free: main. conduit_status: any. The rest: its own thread.
+ * A source waits for its server all the time, and has its own thread. The others have one only during a step (scheduler.h).
+ *
+ * Ownership  conduit_new() returns it, conduit_free() ends and frees it.
+ * Threads    new, start, free: main. conduit_status: any. The rest: within its steps.
  */
 #include <pthread.h>
+#include <semaphore.h>
 
 #include "bridge/delivery/connector.h"
 #include "bridge/delivery/quota.h"
+#include "bridge/delivery/scheduler.h"
 #include "broker/lib/base/mailbox.h"
 
 enum conduit_role { CONDUIT_CONNECTOR, CONDUIT_ACTION, CONDUIT_SOURCE, CONDUIT_ROLES };
@@ -68,6 +72,11 @@ struct conduit_options {
 };
 conf_schema_fn conduit_options_schema;
 
+struct conduit;
+/* May block. Returns when the next step is due, unless a letter comes first (monotonic ms; 0: at once). Once `stopping` is set, it
+ * returns TASK_ENDED. */
+typedef uint64_t conduit_step_fn(struct conduit *l);
+
 struct conduit {
     enum conduit_role               role;
     const struct connector_type *type;
@@ -79,15 +88,18 @@ struct conduit {
     bool                         is_switched_off;    /* its connector has enable = false, so conduit_up() never connects */
     bool                         writes_segments;
     struct segment_limits        segment_limits;    /* all zero otherwise */
-    struct mailbox              *mailbox;       /* of its thread */
+    struct mailbox              *mailbox;       /* NULL: it does not run */
     atomic_bool                  stopping;
     atomic_ullong                received;      /* messages of a source */
     void                        *handle;        /* the type's; NULL: not connected */
     void                        *owner;         /* whoever runs it */
+    struct sender               *sender;        /* of an action that runs */
     struct quota                 quota;         /* of an action */
     /* its own */
-    pthread_t                    _thread;
-    void (*_run)(struct conduit *l);
+    pthread_t                    _thread;       /* of a source */
+    struct task                  _task;         /* of the others */
+    conduit_step_fn             *_step;
+    sem_t                        _ended;
     atomic_bool                  _hurry;        /* somebody wants it to be tried now */
     unsigned                     _failures;     /* since the last success */
     uint64_t                     _next_ms;      /* monotonic: not before */
@@ -115,13 +127,12 @@ struct conduit *conduit_new(enum conduit_role role, const char *type, const char
 struct conduit *conduit_new_of_type(const struct connector_type *t, enum conduit_role role, const char *type,
                                     const char *name, const struct conf_value *value, struct conf *conf,
                                     const char *node, struct buffer *why);
-/* run() returns when `stopping` is set. */
-MUST_USE bool conduit_start(struct conduit *l, void (*run)(struct conduit *l), void *owner);
+MUST_USE bool conduit_start(struct conduit *l, conduit_step_fn *step, void *owner);
 /* All of them are told before the first is waited for. */
 void conduit_tell_to_stop(struct conduit *l);
-/* False: its thread did not end in time (a library that waits, a name that is looked up), and still runs. */
+/* False: it did not end in time (a library that waits, a name that is looked up), and still runs. */
 MUST_USE bool conduit_join(struct conduit *l, uint64_t deadline_ms);
-void conduit_free(struct conduit *l);    /* waits for its thread; NULL does nothing */
+void conduit_free(struct conduit *l);    /* waits for its end; NULL does nothing */
 /* Nobody is left who could post a letter. */
 void conduits_end(void);
 
@@ -135,13 +146,13 @@ const char     *conduit_state_word(enum conduit_state state);
 /* Whatever the back-off says, it is tried now. Thread: main. */
 void conduit_hurry(struct conduit *l);
 
-/* ---- its thread ---- */
+/* ---- within a step ---- */
 
-/* Opens letters; waits for one until `until_ms` at most, or for the node to stop. */
-void conduit_wait(struct conduit *l, uint64_t until_ms);
-/* False: not connected; conduit_rest() waits until it may be tried again. */
+/* Opens letters; waits for one until `until_ms` at most, or for the node to stop. False: there was none. */
+bool conduit_wait(struct conduit *l, uint64_t until_ms);
+/* False: not connected; conduit_retry_ms() says when to ask again (monotonic). */
 MUST_USE bool conduit_up(struct conduit *l);
-void          conduit_rest(struct conduit *l);
+uint64_t      conduit_retry_ms(const struct conduit *l);
 /* The server answered: the back-off begins anew, unless it owes more (connector_type.is_ready). */
 void conduit_worked(struct conduit *l);
 /* It did, but nothing is to be sent for so long. */
@@ -163,7 +174,7 @@ void conduit_set_stalled(struct conduit *l, const char *why);
 void conduit_set_partial_failure(struct conduit *l, const char *why);
 /* Asks an idle server, as often as the settings say. */
 void conduit_check(struct conduit *l);
-/* The life of a connector by itself: it is there, or not. */
-void conduit_watch(struct conduit *l);
+/* The step of a connector, which only checks that its server is there. */
+conduit_step_fn conduit_watch;
 /* Connects once and says how that went: for probes, which end early once *given_up is true. Thread: any that may wait. */
 MUST_USE enum status conduit_probe(struct conduit *l, const atomic_bool *given_up, char *error, size_t size);

@@ -145,7 +145,7 @@ static void await_room(struct conduit *l, struct inflow *f, bool was_paused)
     }
 }
 
-void receiver_run(struct conduit *l)
+uint64_t receiver_run(struct conduit *l)
 {
     struct broker *b = l->owner;
     struct inflow  f = { .link = l, .worker = b->workers[hash_view(view_of(l->id)) % b->worker_count] };
@@ -156,7 +156,7 @@ void receiver_run(struct conduit *l)
         bool paused;
 
         if (!conduit_up(l)) {
-            conduit_rest(l);
+            conduit_wait(l, conduit_retry_ms(l));
             continue;
         }
         error[0] = '\0';
@@ -170,4 +170,5 @@ void receiver_run(struct conduit *l)
         await_room(l, &f, paused);
     }
     buffer_fini(&f.records);
+    return TASK_ENDED;
 }

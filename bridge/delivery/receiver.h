@@ -8,8 +8,10 @@
  *
  * Threads    the link's.
  */
+#include <stdint.h>
+
 struct broker;
 struct conduit;
 
-/* For conduit_start(); owner is the struct broker. */
-void receiver_run(struct conduit *l);
+/* For conduit_start(); owner is the struct broker. It is a single step, until the source stops. */
+uint64_t receiver_run(struct conduit *l);

@@ -379,7 +379,7 @@ void sender_leave_queue(struct sender *s)
     end_stall(s);
 }
 
-void sender_run(struct conduit *l)
+static struct sender *sender_new(struct conduit *l)
 {
     struct sender *s = mem_zalloc(sizeof(*s));
 
@@ -397,27 +397,11 @@ void sender_run(struct conduit *l)
     s->most = l->place.inflight;
     find_fallbacks(s);
     s->fallback = fallback_new(l);
-    while (!is_stopping(s)) {
-        if (!sender_choose_queue(s)) {
-            conduit_wait(l, clock_monotonic_ms() + IDLE_MS);
-            continue;
-        }
-        sender_commit_again(s);
-        sender_obey_limits(s);
-        sender_review_postponed(s);
-        sender_review_window(s);
-        if (s->at == s->count)
-            end_stall(s);
-        if (!conduit_up(l)) {
-            conduit_rest(l);
-        } else if (sender_send_segment(s)) {
-            continue;
-        } else if (s->at < s->count || sender_fill(s)) {
-            send_next(s);
-        } else {
-            conduit_check(l);
-        }
-    }
+    return s;
+}
+
+static void sender_free(struct sender *s)
+{
     if (s->queue)
         sender_leave_queue(s);
     atomic_store(&s->sink->sending, false);
@@ -433,4 +417,41 @@ void sender_run(struct conduit *l)
     buffer_fini(&s->commands);
     buffer_fini(&s->read.runs);
     free(s);
+}
+
+/* As sender_step(), while the link is up. */
+static uint64_t send_some(struct sender *s)
+{
+    uint64_t until_ms, poll_ms = s->link->type->poll_ms ? s->link->type->poll_ms : 1000;
+    bool     is_idle = s->reading;    /* the last step's read has brought nothing */
+
+    if (sender_send_segment(s, &until_ms))
+        return until_ms;
+    if (s->at < s->count || sender_fill(s)) {
+        send_next(s);
+        return 0;
+    }
+    if (is_idle)
+        conduit_check(s->link);
+    return s->reading && s->link->handle ? clock_monotonic_ms() + poll_ms : 0;
+}
+
+uint64_t sender_step(struct conduit *l)
+{
+    struct sender *s = l->sender = l->sender ? l->sender : sender_new(l);
+
+    if (is_stopping(s)) {
+        sender_free(s);
+        l->sender = NULL;
+        return TASK_ENDED;
+    }
+    if (!sender_choose_queue(s))
+        return clock_monotonic_ms() + IDLE_MS;
+    sender_commit_again(s);
+    sender_obey_limits(s);
+    sender_review_postponed(s);
+    sender_review_window(s);
+    if (s->at == s->count)
+        end_stall(s);
+    return conduit_up(l) ? send_some(s) : conduit_retry_ms(l);
 }

@@ -1,6 +1,6 @@
 #pragma once
 /*
- * sender.h - what empties a sink: a loop on the thread of its link.
+ * sender.h - what empties a sink: the steps of its link.
  *
  *   queue ── read ──► [ window: done . done . again . again . new ... ] ── send ──► server
  *                       └── the done ones at its front leave the queue ──► on disk
@@ -13,7 +13,9 @@
  *
  * Threads    the link's.
  */
+#include <stdint.h>
+
 struct conduit;
 
 /* For conduit_start(); owner is the struct sink. */
-void sender_run(struct conduit *l);
+uint64_t sender_step(struct conduit *l);

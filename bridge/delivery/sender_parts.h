@@ -218,8 +218,8 @@ void sender_forget_parking(struct sender *s);
 
 /* ---- sender_segment.c ---- */
 
-/* Waits a little, plans a segment or writes it. False: the action sends single records. The link is up. */
-MUST_USE bool sender_send_segment(struct sender *s);
+/* Plans or writes a segment if one is due, and sets the time of the next step. False: the action sends single records. */
+MUST_USE bool sender_send_segment(struct sender *s, uint64_t *until_ms);
 
 /* ---- sender_queue.c ---- */
 
@@ -251,7 +251,7 @@ bool sender_read_ahead(struct sender *s, uint64_t until_ms);
 bool sender_window_is_full(const struct sender *s);
 /* Frees the runs of earlier reads whose records are all below `n`. */
 void sender_release_runs(struct sender *s, uint64_t n);
-/* False: nothing came within a second. */
+/* False: there is nothing to send yet. While s->reading is set, a letter says when there is. */
 MUST_USE bool sender_fill(struct sender *s);
 /* What is settled at the window's front leaves the queue. */
 void sender_commit(struct sender *s);

@@ -352,7 +352,7 @@ static void write_segment(struct segment_run *run)
     }
 }
 
-bool sender_send_segment(struct sender *s)
+bool sender_send_segment(struct sender *s, uint64_t *until_ms)
 {
     struct segment_run run = { .job.eval = &s->eval, .sender = s };
     uint64_t           wait_ms;
@@ -362,9 +362,9 @@ bool sender_send_segment(struct sender *s)
         return false;
     sender_await_commit(s);
     wait_ms = atomic_load(&s->queue->has_open_plan) ? 0 : time_to_cut(s);
+    *until_ms = wait_ms > 0 ? clock_monotonic_ms() + min_u64(wait_ms, POLL_MS) : 0;
     if (wait_ms > 0) {
         conduit_check(s->link);
-        conduit_wait(s->link, clock_monotonic_ms() + min_u64(wait_ms, POLL_MS));
         return true;
     }
     read_plan(&run);

@@ -414,13 +414,10 @@ static bool lingers(struct sender *s)
     return s->lingered = true;
 }
 
-/* False: nothing came within a second. */
 bool sender_fill(struct sender *s)
 {
     if (!s->reading && !s->has_read)
         start_reading(s);
-    if (!s->has_read)
-        conduit_wait(s->link, clock_monotonic_ms() + (s->link->type->poll_ms ? s->link->type->poll_ms : 1000));
     if (!s->has_read)
         return false;
     take_runs(s);

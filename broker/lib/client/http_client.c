@@ -13,6 +13,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/thread.h"
+#include "broker/lib/base/os/thread_cache.h"
 #include "broker/lib/base/priority.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/client/offline.h"
@@ -32,7 +33,7 @@ enum {
 
 struct http_client {
     CURLM               *multi;
-    pthread_t            thread;
+    pthread_t            thread;              /* if it gives way; the others borrow one while they have requests */
     char                 name[16];
     unsigned             connections, waiting_max;
     bool                 gives_way;
@@ -48,6 +49,8 @@ struct http_client {
     pthread_mutex_t      lock;
     struct http_request *sent, **sent_end;    /* under lock */
     bool                 ending;              /* under lock */
+    bool                 has_thread;          /* under lock */
+    pthread_cond_t       thread_left;
 };
 
 /* ---- one request ---- */
@@ -473,12 +476,23 @@ static void end_all(struct http_client *c)
         answer(c, pop_waiting(c), ST_CLOSED, "ended");
 }
 
-static void *work(void *arg)
+/* True: the thread has left the client, which may be freed from then on. */
+static bool leave_if_idle(struct http_client *c)
+{
+    bool is_idle;
+
+    (void)pthread_mutex_lock(&c->lock);
+    is_idle = !c->sent && !c->waiting && !c->running && !c->gives_way;
+    c->has_thread = !is_idle;
+    (void)pthread_cond_signal(&c->thread_left);
+    (void)pthread_mutex_unlock(&c->lock);
+    return is_idle;
+}
+
+static void work(void *arg)
 {
     struct http_client *c = arg;
 
-    if (c->gives_way)
-        thread_stand_back();
     while (take_sent(c)) {
         int      pause_ms = start_waiting(c);
         CURLMsg *m;
@@ -491,10 +505,19 @@ static void *work(void *arg)
                 finished(c, m->easy_handle, m->data.result);
         }
         follow_progress(c);
+        if (leave_if_idle(c))
+            return;
         if (pause_ms == 1 || !c->waiting || c->running_count >= c->connections)
             (void)curl_multi_poll(c->multi, NULL, 0, pause_ms, NULL);
     }
     end_all(c);
+    (void)leave_if_idle(c);
+}
+
+static void *work_in_background(void *client)
+{
+    thread_stand_back();
+    work(client);
     return NULL;
 }
 
@@ -515,13 +538,14 @@ struct http_client *http_client_new(const char *name, unsigned connections, unsi
     (void)snprintf(c->name, sizeof(c->name), "%s", name);
     c->connections = connections;
     c->waiting_max = waiting;
-    c->gives_way = gives_way;
+    c->gives_way = c->has_thread = gives_way;
     c->end = &c->waiting;
     c->sent_end = &c->sent;
     (void)pthread_mutex_init(&c->lock, NULL);
+    (void)pthread_cond_init(&c->thread_left, NULL);
     c->multi = curl_multi_init();
     if (c->multi && curl_multi_setopt(c->multi, CURLMOPT_MAXCONNECTS, (long)connections) == CURLM_OK &&
-        thread_start(&c->thread, c->name, work, c))
+        (!gives_way || thread_start(&c->thread, c->name, work_in_background, c)))
         return c;
     if (c->multi)
         (void)curl_multi_cleanup(c->multi);
@@ -544,25 +568,34 @@ void http_client_free(struct http_client *c)
     if (!c)
         return;
     http_client_end(c);
-    (void)pthread_join(c->thread, NULL);
+    if (c->gives_way)
+        (void)pthread_join(c->thread, NULL);
+    (void)pthread_mutex_lock(&c->lock);
+    while (c->has_thread && !c->gives_way)
+        (void)pthread_cond_wait(&c->thread_left, &c->lock);
+    (void)pthread_mutex_unlock(&c->lock);
+    (void)pthread_cond_destroy(&c->thread_left);
     (void)curl_multi_cleanup(c->multi);
     (void)pthread_mutex_destroy(&c->lock);
     free(c);
 }
 
-/* False: the client has ended. */
-static bool put_sent(struct http_client *c, struct http_request *r)
+/* ST_CLOSED: the client has ended. ST_BUSY: there is no thread. */
+static enum status put_sent(struct http_client *c, struct http_request *r)
 {
-    bool ending;
+    enum status st = ST_CLOSED;
 
     (void)pthread_mutex_lock(&c->lock);
-    ending = c->ending;
-    if (!ending) {
+    if (!c->ending) {
+        c->has_thread = c->has_thread || thread_cache_run(c->name, work, c);
+        st = c->has_thread ? ST_OK : ST_BUSY;
+    }
+    if (st == ST_OK) {
         *c->sent_end = r;
         c->sent_end = &r->_next;
     }
     (void)pthread_mutex_unlock(&c->lock);
-    return !ending;
+    return st;
 }
 
 static bool refuse(struct http_client *c, struct http_request *r, enum status st, const char *error)
@@ -575,6 +608,8 @@ static bool refuse(struct http_client *c, struct http_request *r, enum status st
 
 bool http_client_send(struct http_client *c, struct http_request *r)
 {
+    enum status st;
+
     if (atomic_fetch_add(&c->unanswered, 1) >= c->connections + c->waiting_max)
         return refuse(c, r, ST_BUSY, "too many requests wait");
     if (offline_is_active())
@@ -585,8 +620,9 @@ bool http_client_send(struct http_client *c, struct http_request *r)
     r->_next = NULL;
     r->_moved_bytes = 0;
     r->_deadline_ms = clock_monotonic_ms() + r->timeout_ms;
-    if (!put_sent(c, r))
-        return refuse(c, r, ST_CLOSED, "ended");
+    st = put_sent(c, r);
+    if (st != ST_OK)
+        return refuse(c, r, st, st == ST_CLOSED ? "ended" : "no thread");
     (void)curl_multi_wakeup(c->multi);
     return true;
 }
