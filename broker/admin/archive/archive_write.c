@@ -533,11 +533,13 @@ static void visit_shard(struct writer *w, uint16_t shard, session_visitor *visit
 
     buffer_init(&place);
     while (st == ST_OK && goes_on(w)) {
-        struct session_copy *c, *next;
+        struct session_copy *c, *next, *unread;
 
         st = session_copies_stored(d, shard, &place, &c);
-        for (; c; c = next) {
+        for (unread = c; c; c = next) {
             next = c->next;
+            if (c == unread && goes_on(w))
+                unread = session_copies_read_ahead(c, d, visit == write_stored);
             if (goes_on(w))
                 visit(w, c);
             session_copy_free(c);

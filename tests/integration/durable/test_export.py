@@ -7,11 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support.mqtt.durable_steps import KEPT, come, send, subscribed
-from support.mqtt.mqtt_raw import Client
+from support.mqtt.mqtt_raw import SUBACK, Client, subscribe
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.copies import check_pending_work, leave_pending_work, messages_until_marker
 from support.nodes.ctl import ok
+from support.overload.site import publish_all
 
 CONF = "node.workers = 2\nmqtt.session_owner = username\n"
 LARGE = bytes(range(256)) * 3000
@@ -67,6 +68,30 @@ def test_a_long_backlog_is_exported_with_each_message_once(tmp_path):
         ok(b, "data", "import", archive)
         with come(b, "reader", present=True) as c:
             assert [int(c.message().payload) for _ in range(1100)] == list(range(1100))
+
+
+def test_sessions_that_are_read_together_keep_their_own_filters_and_messages(tmp_path):
+    """Each is more than what is read ahead in one respect."""
+    filters = {f"c{n}": [f"c{n}"] for n in range(50)} | {"wide": [f"wide/{n}" for n in range(400)]}
+    sent = {topic: [topic.encode()] for topics in filters.values() for topic in topics}
+    sent |= {"c1": [LARGE, b"behind"], "c2": [b"before", LARGE], "c3": [b"%1000d" % n for n in range(100)], "c4": []}
+    with Broker("durable.shards = 1") as b:
+        for name, topics in filters.items():
+            with come(b, name) as c:
+                c.send_bytes(subscribe(1, [(topic, 1) for topic in topics], 5))
+                assert set(c.wait_for(SUBACK).codes) == {1}
+                c.disconnect()
+        with come(b, "writer", properties=()) as c:
+            assert set(publish_all(c, [(topic, payload) for topic in sent for payload in sent[topic]])) == {0}
+        ok(b, "data", "export", tmp_path / "archive")
+    lines = [json.loads(line) for line in (tmp_path / "archive").open()]
+    assert ({line["session"]["clientid"]: sorted(s["topic"] for s in line["session"]["subscriptions"]) for line in lines if "session" in line} ==
+            {name: sorted(topics) for name, topics in filters.items()})
+    exported = {topic: [] for topic in sent}
+    for message in (line["message"] for line in lines if "message" in line):
+        assert message["topic"] in filters[message["clientid"]]
+        exported[message["topic"]].append(base64.b64decode(message["payload"]))
+    assert exported == sent
 
 
 @pytest.mark.slow

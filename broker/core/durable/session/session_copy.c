@@ -128,7 +128,7 @@ void session_copy_free(struct session_copy *c)
         buffer_fini(&c->subscriptions[i]._group);
     }
     for (size_t i = 0; i < c->_cursor_count; i++)
-        free(c->_cursors[i].done);
+        copied_cursor_fini(&c->_cursors[i]);
     buffer_fini(&c->released);
     message_unref(c->will);
     free(c->_windows);

@@ -62,6 +62,7 @@ struct session_copy {
     struct copied_cursor       *_cursors;
     size_t                      _cursor_count;
     bool                        _lacks_some;
+    bool                        _has_row, _has_subscriptions;    /* read ahead */
 };
 
 /* Of a session that is not durable. Thread: its worker. */
@@ -73,6 +74,9 @@ struct session_copy *session_copy_new(struct session *s);
  * ST_NOT_FOUND: these were the last. ST_CLOSED: there was no answer in time, or the node stops. */
 MUST_USE enum status session_copies_stored(struct durable *d, uint16_t shard, struct buffer *place,
                                            struct session_copy **out);
+/* Reads for the first few of a list at once what session_copy_open_row() would ask for each; `whole`: also what session_copy_open()
+ * and session_copy_list_all() would, unless it is large. Returns the first copy behind those. */
+struct session_copy *session_copies_read_ahead(struct session_copy *list, struct durable *d, bool whole);
 /* Adds subscriptions, owner and will. False: the same. */
 MUST_USE bool session_copy_open(struct session_copy *c, struct durable *d);
 /* Adds only owner and will. */

@@ -7,7 +7,7 @@
 #include "broker/core/durable/feed/log_feed.h"
 #include "broker/core/durable/session/durable_import.h"
 #include "broker/core/durable/session/session_copy_builder.h"
-#include "broker/lib/base/awaited.h"
+#include "broker/core/durable/shard_far_wait.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/min_heap.h"
 #include "broker/lib/base/shutdown.h"
@@ -19,6 +19,8 @@ enum {
     READ_MESSAGES = 1024,          /*   or so many */
     MERGED_AT_ONCE = 64,           /* messages of each index, for a list */
     MERGED_BYTES = 16 * MIB,       /*   and of all indexes together */
+    READS_AHEAD = 64,              /* at a time, */
+    AHEAD_BYTES = 16 * KIB,        /*   each of so much */
     TRIES_MAX = 30,                /* seconds */
 };
 
@@ -29,17 +31,29 @@ struct awaited_read {
     struct awaited   awaited;
 };
 
-static void on_read(struct feed_read *r, struct worker *w)
+/* NULL does nothing. */
+static void discard_read(struct awaited_read *a)
+{
+    if (!a)
+        return;
+    for (unsigned i = 0; i < a->read.count; i++)
+        message_unref(a->read.messages[i].message);
+    free(a->read.messages);
+    free(a);
+}
+
+static void on_read(struct feed_read *r, UNUSED struct worker *w)
 {
     struct awaited_read *a = CONTAINER_OF(r, struct awaited_read, read);
 
-    (void)w;
-    if (!awaited_answer(&a->awaited))
-        return;
-    for (unsigned i = 0; i < r->count; i++)
-        message_unref(r->messages[i].message);
-    free(r->messages);
-    free(a);
+    if (awaited_answer(&a->awaited))
+        discard_read(a);
+}
+
+void copied_cursor_fini(struct copied_cursor *c)
+{
+    free(c->done);
+    discard_read(c->ahead);
 }
 
 static bool is_window_of(const struct copied_window *w, const struct copied_cursor *c)
@@ -89,25 +103,69 @@ static enum status take_read(struct session_copy *c, struct copied_cursor *from,
     return st;
 }
 
-/* NULL: there was no answer in time. */
-static struct awaited_read *read_and_wait(const struct copied_cursor *from, struct durable *d, unsigned max_count)
+static struct awaited_read *begin_read(const struct copied_cursor *from, struct durable *d, unsigned max_count,
+                                       bool is_ahead)
 {
     struct awaited_read *a = mem_zalloc(sizeof(*a));
 
     a->read = (struct feed_read){ .feed = d->feed,
-                                  .worker = d->broker->workers[0],
+                                  .worker = is_ahead ? NULL : d->broker->workers[0],
                                   .shard = from->shard,
                                   .fid = from->fid,
                                   .from = from->from,
-                                  .max_bytes = READ_AT_ONCE,
+                                  .max_bytes = is_ahead ? AHEAD_BYTES : READ_AT_ONCE,
                                   .max_count = max_count,
-                                  .no_big = max_count == 1,
+                                  .no_big = is_ahead || max_count == 1,
                                   .done = on_read };
     awaited_init(&a->awaited, "messages of a session");
-    log_feed_read(&a->read);
+    if (is_ahead)
+        log_feed_serve(&a->read);
+    else
+        log_feed_read(&a->read);
+    return a;
+}
+
+/* NULL: there was no answer in time. */
+static struct awaited_read *await_read(struct awaited_read *a)
+{
     if (!awaited_in_time(&a->awaited) && awaited_leave(&a->awaited))
         return NULL;    /* a is the answer's now */
     return a;
+}
+
+/* On the state thread. The list ends with NULL. Shards of other nodes are left out: each read could wait for an absent one. */
+static void begin_reads(struct durable *d, void *list)
+{
+    for (struct copied_cursor **c = list; *c; c++) {
+        if (durable_has(d, (*c)->shard))
+            (*c)->ahead = begin_read(*c, d, MERGED_AT_ONCE, true);
+    }
+}
+
+void copied_cursors_read_ahead(struct session_copy *first, const struct session_copy *end, struct durable *d)
+{
+    struct copied_cursor *cursors[READS_AHEAD + 1] = { NULL };
+    size_t                count = 0;
+
+    for (struct session_copy *c = first; c != end; c = c->next) {
+        for (size_t i = 0; i < c->_cursor_count && count < READS_AHEAD; i++)
+            cursors[count++] = &c->_cursors[i];
+    }
+    if (count > 0)
+        far_ask_together(d, begin_reads, cursors);
+    while (count-- > 0)    /* the last answer is waited for first, so that the others wake nobody */
+        cursors[count]->ahead = cursors[count]->ahead ? await_read(cursors[count]->ahead) : NULL;
+}
+
+static struct awaited_read *next_read(struct copied_cursor *from, struct durable *d, unsigned max_count)
+{
+    struct awaited_read *a = from->ahead;
+
+    from->ahead = NULL;
+    if (a && a->read.big == FEED_BIG_NONE)
+        return a;
+    discard_read(a);
+    return await_read(begin_read(from, d, max_count, false));
 }
 
 /* ST_BUSY: a disk, or a node, may recover; ST_AGAIN: there was no answer in time. */
@@ -116,12 +174,14 @@ static enum status read_some(struct session_copy *c, struct copied_cursor *from,
     struct awaited_read *a;
     enum status          st;
 
-    if (from->is_single && from->from > from->base + 1)
+    if (from->has_ended || (from->is_single && from->from > from->base + 1))
         return ST_NOT_FOUND;
-    a = read_and_wait(from, d, max_count);
+    a = next_read(from, d, max_count);
     if (!a)
         return ST_AGAIN;
     st = take_read(c, from, &a->read);
+    from->has_ended =
+        from->from > a->read.head && durable_has(d, from->shard); /* another node's answer may be an older one */
     free(a->read.messages);
     free(a);
     return st;
@@ -147,7 +207,7 @@ enum status session_copy_read(struct session_copy *c, struct durable *d)
 
         if (st != ST_NOT_FOUND)
             return st;
-        free(from->done);
+        copied_cursor_fini(from);
         c->_cursor_count--;
     }
     return ST_NOT_FOUND;
@@ -181,7 +241,7 @@ bool session_copy_backlog(const struct session_copy *c, struct durable *d, struc
     *out = (struct session_backlog){ .inflight = c->message_count + buffer_len(&c->released) / 2 };
     for (size_t i = 0; i < c->_cursor_count; i++) {
         const struct copied_cursor *from = &c->_cursors[i];
-        struct awaited_read        *a = read_and_wait(from, d, 1);
+        struct awaited_read        *a = await_read(begin_read(from, d, 1, false));
         uint64_t                    first, kept, inflight, gaps;
 
         if (!a)
@@ -193,10 +253,7 @@ bool session_copy_backlog(const struct session_copy *c, struct durable *d, struc
         out->dropped += count_open(from, from->from, first) + gaps;
         out->inflight += inflight;
         out->waiting += kept - inflight - gaps;
-        for (unsigned k = 0; k < a->read.count; k++)
-            message_unref(a->read.messages[k].message);
-        free(a->read.messages);
-        free(a);
+        discard_read(a);
     }
     return true;
 }
@@ -324,6 +381,7 @@ static bool front_advance(struct merge *m, struct front *f)
         return false;
     if (f->next < f->count && f->last > 0 && m->bytes - f->bytes > MERGED_BYTES) {
         m->copy->_cursors[f - m->fronts].from = f->messages[f->next].n;
+        m->copy->_cursors[f - m->fronts].has_ended = false;
         front_clear(m, f);
     }
     return true;

@@ -25,7 +25,13 @@ struct copied_cursor {
     struct sub_options options;
     struct view        conditions;    /* in the text of the copied subscription; with skips, behind `done` */
     struct view        skips;         /* skip_ranges.h; behind `done`, in its allocation */
+    struct awaited_read *ahead;       /* its first read, answered; owned; may be NULL */
+    bool               has_ended;     /* a read has reached the end of its index */
 };
+
+/* Of session_copy_backlog.c. Reads the first messages of the copies from `first` up to `end`, with one wait. */
+void copied_cursors_read_ahead(struct session_copy *first, const struct session_copy *end, struct durable *d);
+void copied_cursor_fini(struct copied_cursor *c);
 
 /* The packet identifier of a message that is still in an index. */
 struct copied_window {

@@ -24,6 +24,7 @@
 #include "storage/shard/shard.h"
 
 enum { LISTED_AT_ONCE = 45 };    /* sessions: FAR_ANSWER_MAX has room for the longest client identifiers */
+enum { AHEAD_SESSIONS = 15, AHEAD_ROWS_BYTES = 16 * KIB };
 
 static void ask_begin(struct far_question *q, uint16_t shard, enum session_ask what)
 {
@@ -255,22 +256,26 @@ static void open_will(struct session_copy *c, const struct session_row *row, str
     buffer_fini(&sender);
 }
 
-/* The answer is good until ask_end(). */
-static bool ask_for_row(struct far_question *a, struct durable *d, struct view client_id, struct row_answer *out)
+static void put_row_question(struct far_question *a, struct durable *d, struct view client_id)
 {
     ask_begin(a, placement_client(&d->placement, client_id), ASK_IS_THERE);
     row_query_put(&a->bytes, client_id, true);
+}
+
+/* The answer is good until ask_end(). */
+static bool ask_for_row(struct far_question *a, struct durable *d, struct view client_id, struct row_answer *out)
+{
+    put_row_question(a, d, client_id);
     (void)ask_and_wait(a, d);
     return row_query_read(far_answered(a), out);
 }
 
-bool session_copy_open_row(struct session_copy *c, struct durable *d)
+static void take_row(struct session_copy *c, const struct far_question *a)
 {
-    struct far_question   a;
-    struct row_answer     answer;
-    bool                  answered = ask_for_row(&a, d, c->client_id, &answer);
+    struct row_answer answer;
 
-    if (answered && answer.found && answer.row.sid == c->_sid) {
+    c->_has_row = row_query_read(far_answered(a), &answer);
+    if (c->_has_row && answer.found && answer.row.sid == c->_sid) {
         struct session_attributes attributes = session_attributes_get(answer.row.attributes);
         struct client_info       *client = last_connection_client(c->client_id, answer.row.attributes);
 
@@ -280,8 +285,19 @@ bool session_copy_open_row(struct session_copy *c, struct durable *d)
         client_info_free(client);
         open_will(c, &answer.row, attributes.mountpoint);
     }
+}
+
+bool session_copy_open_row(struct session_copy *c, struct durable *d)
+{
+    struct far_question a;
+
+    if (c->_has_row)
+        return true;
+    put_row_question(&a, d, c->client_id);
+    (void)ask_and_wait(&a, d);
+    take_row(c, &a);
     ask_end(&a);
-    return answered;
+    return c->_has_row;
 }
 
 enum status session_is_stored(struct durable *d, struct view client_id)
@@ -376,24 +392,93 @@ static bool open_rows(struct session_copy *c, struct durable *d, struct cursor *
     return false;
 }
 
-bool session_copy_open(struct session_copy *c, struct durable *d)
+static void put_rows_question(struct far_question *a, const struct session_copy *c, const struct session_place *from)
+{
+    ask_begin(a, c->_shard, ASK_ROWS);
+    session_rows_ask(&a->bytes, c->_sid, from);
+}
+
+/* Takes the answer to the first question, and asks for the remaining portions. */
+static void take_rows(struct session_copy *c, struct durable *d, struct far_question *a)
 {
     struct session_rows_item item = { 0 };
     struct straggler_parts   parts = { 0 };
+    struct cursor            rows = cursor_of(far_answered(a));
     bool                     good;
 
-    do {
-        struct far_question   a;
-        struct cursor         rows;
-
-        ask_begin(&a, c->_shard, ASK_ROWS);
-        session_rows_ask(&a.bytes, c->_sid, &item.next);
-        rows = ask_and_wait(&a, d);
-        good = open_rows(c, d, &rows, &item, &parts);
-        ask_end(&a);
-    } while (good && item.kind == SESSION_GOES_ON);
+    while ((good = open_rows(c, d, &rows, &item, &parts)) && item.kind == SESSION_GOES_ON) {
+        ask_end(a);
+        put_rows_question(a, c, &item.next);
+        rows = ask_and_wait(a, d);
+    }
     buffer_fini(&parts.bytes);
-    return good && !c->_lacks_some && session_copy_open_row(c, d);
+    c->_has_subscriptions = true;
+    c->_lacks_some |= !good;
+}
+
+bool session_copy_open(struct session_copy *c, struct durable *d)
+{
+    if (!c->_has_subscriptions) {
+        struct far_question a;
+
+        put_rows_question(&a, c, &(struct session_place){ 0 });
+        (void)ask_and_wait(&a, d);
+        take_rows(c, d, &a);
+        ask_end(&a);
+    }
+    return !c->_lacks_some && session_copy_open_row(c, d);
+}
+
+struct read_ahead {
+    size_t count;
+    bool   is_whole;
+    struct asked_session {
+        struct session_copy    *copy;
+        struct awaited_question rows, row;
+    } sessions[AHEAD_SESSIONS];
+};
+
+static void ask_ahead(struct durable *d, void *arg)
+{
+    struct read_ahead *r = arg;
+
+    for (struct asked_session *s = r->sessions; s < r->sessions + r->count; s++) {
+        if (r->is_whole) {
+            put_rows_question(&s->rows.question, s->copy, &(struct session_place){ 0 });
+            far_ask_ahead(d, &s->rows);
+        }
+        put_row_question(&s->row.question, d, s->copy->client_id);
+        far_ask_ahead(d, &s->row);
+    }
+}
+
+static void take_answers(struct asked_session *s, struct durable *d, bool is_whole)
+{
+    far_await(d, &s->row);
+    take_row(s->copy, &s->row.question);
+    ask_end(&s->row.question);
+    if (!is_whole)
+        return;
+    far_await(d, &s->rows);
+    if (buffer_len(&s->rows.question.bytes) < AHEAD_ROWS_BYTES)
+        take_rows(s->copy, d, &s->rows.question);
+    ask_end(&s->rows.question);
+}
+
+struct session_copy *session_copies_read_ahead(struct session_copy *list, struct durable *d, bool whole)
+{
+    struct read_ahead    r = { .is_whole = whole };
+    struct session_copy *end = list;
+
+    if (!durable_has(d, list->_shard))    /* each question could wait for an absent node */
+        return NULL;
+    for (; end && r.count < AHEAD_SESSIONS; end = end->next)
+        r.sessions[r.count++].copy = end;
+    far_ask_together(d, ask_ahead, &r);
+    while (r.count-- > 0)
+        take_answers(&r.sessions[r.count], d, whole);
+    copied_cursors_read_ahead(list, end, d);
+    return end;
 }
 
 struct session_copy *session_copy_of(struct durable *d, struct view client_id, uint64_t sid)
