@@ -279,6 +279,36 @@ static bool takes_away(const void *filter, const struct listed_session *s, const
            takes(filter, f.filter, f.group, whole, sub_options_unpack(sub->options).qos, true);
 }
 
+static bool is_topic(struct view topic, struct view stored)
+{
+    struct topic_filter f;
+
+    return view_eq(topic, stored) || (topic_filter_parse(stored, &f) && view_eq(topic, f.filter));
+}
+
+static bool is_match(struct view match_topic, struct view stored)
+{
+    struct topic_filter f;
+
+    return topic_filter_parse(stored, &f) && matches_parameter(f.filter, match_topic);
+}
+
+static bool is_cover(struct view covered, struct view stored)
+{
+    struct topic_filter f;
+
+    return topic_filter_parse(stored, &f) && topic_filter_covers(f.filter, covered);
+}
+
+static struct filter_search search_of(const struct subs_filter *f)
+{
+    if (f->topic.p)
+        return (struct filter_search){ is_topic, f->topic };
+    if (f->match.p)
+        return (struct filter_search){ is_match, f->match };
+    return (struct filter_search){ f->covered.p ? is_cover : NULL, f->covered };
+}
+
 static json_t *away_json(const struct call *c, const struct listed_session *s, const struct listed_subscription *sub)
 {
     struct sub_options o = sub_options_unpack(sub->options);
@@ -335,6 +365,7 @@ static bool look(struct gather *gather, struct standing *at, struct portion *p, 
                                  &(struct disk_rows){ .client_id = f->client_id,
                                                       .subscriptions = true,
                                                       .takes_all = f->takes_all,
+                                                      .search = search_of(f),
                                                       .takes = takes_away,
                                                       .row = away_json,
                                                       .arg = f },

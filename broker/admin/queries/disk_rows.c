@@ -3,7 +3,6 @@
 
 #include "broker/admin/queries/ask.h"
 #include "broker/core/broker.h"
-#include "broker/core/durable/session/durable_list.h"
 
 enum { ROWS_AT_ONCE = 1000 };
 
@@ -65,6 +64,7 @@ bool disk_rows_look(const struct call *c, const struct disk_rows *d, struct stan
                                   .subscriptions = d->subscriptions,
                                   .max = ROWS_AT_ONCE,
                                   .ends_by_bytes = true,
+                                  .search = d->search,
                                   .from = buffer_view(&at->place) };
     struct session_list *l;
     uint64_t             used;

@@ -120,6 +120,13 @@ typedef bool client_subscription_fn(void *arg, struct subscription_row *row);
 bool client_subscriptions_from(struct client_shard *cs, uint64_t sid, struct subscription_mark *at,
                                        client_subscription_fn *fn, void *arg);
 
+/* The filters of all sessions, by ascending sid, in slices as above; a few may come twice. It reads no other rows. */
+struct filter_mark {
+    uint64_t sid, hash;
+};
+MUST_USE bool client_some_filters(struct client_shard *cs, struct filter_mark *at, unsigned max,
+                                  void (*fn)(void *arg, uint64_t sid, struct view filter), void *arg);
+
 /* One session; the row's views point into `room` or the rows, and are good until these change. False: there is none. */
 MUST_USE bool client_session(struct client_shard *cs, struct view client_id, struct buffer *room,
                              struct session_row *row);

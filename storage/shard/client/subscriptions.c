@@ -563,3 +563,22 @@ bool client_subscriptions_from(struct client_shard *cs, uint64_t sid, struct sub
 {
     return subscriptions_from(cs, sid, at, true, fn, arg);
 }
+
+bool client_some_filters(struct client_shard *cs, struct filter_mark *at, unsigned max,
+                         void (*fn)(void *arg, uint64_t sid, struct view filter), void *arg)
+{
+    struct state_key  prefix = key_table(TABLE_U, cs->shard);
+    struct state_key  from = key_subscription(TABLE_U, cs->shard, at->sid, at->hash, 0);
+    struct rows_iter *it = rows_iter_open(cs->rows, state_key_view(&prefix));
+    struct view       key, value;
+    bool              more;
+
+    assert(max > UINT8_MAX + 1);    /* filters with one hash */
+    rows_iter_seek(it, state_key_view(&from));
+    while ((more = rows_iter_next(it, &key, &value)) && max-- > 0)
+        fn(arg, key_id_of(key), subscription_value_read(value).filter);
+    if (more)
+        *at = (struct filter_mark){ key_id_of(key), key_subscription_hash(key) };
+    rows_iter_close(it);
+    return more;
+}

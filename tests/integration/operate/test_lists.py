@@ -4,7 +4,8 @@ import pytest
 from support.waiting import eventually
 from support.nodes.api import Api
 from support.nodes.broker import Broker
-from support.mqtt.mqtt_raw import Client
+from support.mqtt.mqtt_raw import SUBACK, Client, subscribe
+from support.mqtt.durable_steps import come
 
 HERE, AWAY, PAGE = 45, 33, 7
 FILTERS = 3    # of each client
@@ -98,6 +99,28 @@ def test_each_subscription_is_on_one_page(api):
     for client in ("c002", "c060"):
         assert len(by_number(api, "/subscriptions", clientid=client)) == FILTERS
         assert len(api.get(f"/clients/{client}/subscriptions").json) == FILTERS
+
+
+@pytest.mark.parametrize("query, clients", [
+    ({"topic": "all/#"}, range(HERE + AWAY)), ({"topic": "own/60"}, [60]), ({"topic": "own/+"}, []),
+    ({"topic": "work/2"}, range(2, HERE + AWAY, 5)), ({"topic": "own/60", "qos": 0}, []),
+    ({"match_topic": "own/+"}, range(HERE + AWAY)), ({"match_topic": "all/x"}, range(HERE + AWAY)), ({"covers": "own/70"}, [70])])
+def test_a_search_by_topic_has_each_match_on_one_page(api, query, clients):
+    assert sorted(row["clientid"] for row in by_number(api, "/subscriptions", **query)) == [f"c{i:03}" for i in clients]
+
+
+def test_a_search_by_topic_reads_all_filters_of_a_large_shard():
+    with Broker("durable.shards = 1") as b:
+        for client in range(45):
+            with come(b, f"c{44 - client}") as c:
+                c.send_bytes(subscribe(1, [(f"f/{n}", 1) for n in range(client, client + 100)], 5))
+                assert set(c.wait_for(SUBACK).codes) == {1}
+                c.disconnect()
+        b.restart()
+        api = Api(b).login()
+        for n, count in (0, 1), (60, 45), (143, 1), (144, 0):
+            assert api.get("/subscriptions", topic=f"f/{n}").json["meta"]["count"] == count
+        assert api.get("/subscriptions", match_topic="f/+", limit=1).json["meta"]["count"] == 4500
 
 
 def test_each_topic_and_each_retained_message_is_on_one_page(node, api):

@@ -21,6 +21,7 @@
 
 enum {
     ROWS_AT_ONCE = 1000,        /* then others have their turn */
+    FILTERS_AT_ONCE = 4000,
     TOLD_BYTES = 1024 * 1024,   /* ... and so much of them goes to another node */
 };
 
@@ -30,6 +31,13 @@ struct standing {
     uint16_t collision;      /* with hash: the subscription of that client to go on with */
     uint32_t is_inside;
     uint64_t hash;
+};
+
+/* A search reads a shard's filters in their stored order first, which is far cheaper than a lookup for each session. */
+struct shard_search {
+    enum { SEARCH_NONE, SEARCH_SCANS, SEARCH_HAS_SIDS } stage;
+    struct filter_mark at;
+    struct buffer      sids;    /* uint64_t, ascending: the sessions that match */
 };
 
 /* The asker and the state thread have a reference each: whoever is last frees it. */
@@ -48,6 +56,8 @@ struct asking {
     uint16_t             end;           /* shard to stop before */
     size_t               bytes;         /* listed */
     bool                 ends_by_bytes;
+    struct filter_search search;        /* its text is owned */
+    struct shard_search  found;
     struct client_shard *cs;
     struct session_mark  at;
     struct session_list *list;
@@ -92,6 +102,8 @@ static void asking_unref(struct asking *a)
     (void)pthread_cond_destroy(&a->answered);
     (void)pthread_mutex_destroy(&a->lock);
     free(a->client_id);
+    free((char *)(uintptr_t)a->search.text.p);
+    buffer_fini(&a->found.sids);
     free(a);
 }
 
@@ -221,13 +233,46 @@ static struct listed_session *add_session(struct asking *a, struct view client_i
     return s;
 }
 
+static void note_filter(void *arg, uint64_t sid, struct view filter)
+{
+    struct asking *a = arg;
+
+    if (a->search.matches(a->search.text, filter))
+        buffer_append(&a->found.sids, &sid, sizeof(sid));
+}
+
+static int compare_sids(const void *left, const void *right)
+{
+    uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
+
+    return (a > b) - (a < b);
+}
+
+static bool is_left_out(const struct asking *a, uint64_t sid)
+{
+    struct view sids = buffer_view(&a->found.sids);
+
+    return a->found.stage == SEARCH_HAS_SIDS &&
+           !bsearch(&sid, sids.p, sids.len / sizeof(sid), sizeof(sid), compare_sids);
+}
+
+/* Not in the middle of a shard, or each page of a long list would scan it again. */
+static void begin_search(struct asking *a)
+{
+    bool scans = a->search.matches && !a->client_id && buffer_len(&a->at.client_id) == 0;
+
+    buffer_fini(&a->found.sids);
+    a->found = (struct shard_search){ .stage = scans ? SEARCH_SCANS : SEARCH_NONE };
+}
+
 static void list_session(void *arg, struct view client_id, const struct session_row *row)
 {
     struct asking            *a = arg;
     struct session_attributes more = session_attributes_get(row->attributes);
     struct listed_session    *s;
 
-    if (a->list->more || !session_row_is_away(row) || registry_knows(a->durable->broker->registry, client_id))
+    if (a->list->more || !session_row_is_away(row) || is_left_out(a, row->sid) ||
+        registry_knows(a->durable->broker->registry, client_id))
         return;
     if (!has_room(a) && a->skip == 0) {
         stop_at(a, client_id, NULL);
@@ -283,6 +328,7 @@ static void next_shard(struct asking *a)
 {
     buffer_clear(&a->at.client_id);
     a->standing = (struct standing){ .shard = (uint16_t)(a->standing.shard + 1) };
+    begin_search(a);
 }
 
 static void go_on(struct asking *a)
@@ -317,7 +363,11 @@ static void open_asking(struct letter *l, void *owner)
     if (a->client_id) {
         list_one(a);
         next_shard(a);
-    } else if (!client_some_sessions(a->cs, &a->at, ROWS_AT_ONCE, list_session, a)) {
+    } else if (a->found.stage == SEARCH_SCANS) {
+        if (!client_some_filters(a->cs, &a->found.at, FILTERS_AT_ONCE, note_filter, a))
+            a->found.stage = SEARCH_HAS_SIDS;
+    } else if ((a->found.stage == SEARCH_HAS_SIDS && buffer_len(&a->found.sids) == 0) ||
+               !client_some_sessions(a->cs, &a->at, ROWS_AT_ONCE, list_session, a)) {
         next_shard(a);
     }
     go_on(a);
@@ -353,6 +403,9 @@ static struct asking *asking_new(struct durable *d, const struct session_wish *w
         a->standing.shard = placement_client(&d->placement, wish->client_id);
         a->end = (uint16_t)(a->standing.shard + 1);
     }
+    if (wish->search.matches)
+        a->search = (struct filter_search){ wish->search.matches, { mem_strndup(wish->search.text), wish->search.text.len } };
+    begin_search(a);
     a->list = mem_zalloc(sizeof(*a->list));
     a->last = &a->list->first;
     (void)pthread_mutex_init(&a->lock, NULL);

@@ -46,6 +46,12 @@ struct session_list {
     struct buffer          next;      /* where it ended, when there is more: session_wish.from */
 };
 
+/* Lets a list leave out sessions that have no such filter. It may still have some of them. */
+struct filter_search {
+    bool (*matches)(struct view text, struct view filter);    /* on the state thread; NULL: there is no search */
+    struct view text;
+};
+
 struct session_wish {
     struct view client_id;        /* p NULL: all */
     bool        subscriptions;    /* with what they subscribe to; then max and skip count subscriptions */
@@ -53,6 +59,7 @@ struct session_wish {
     unsigned    max;
     uint64_t    skip;             /* passed over first; no copies are made of them */
     struct view from;             /* empty: the beginning */
+    struct filter_search search;
 };
 
 /* NULL: no answer in wait_s. Views of the wish are copied. */
