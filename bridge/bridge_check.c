@@ -1,4 +1,5 @@
 /* bridge_check.c - what is wrong with connectors, actions, sources and rules, found without any server. */
+#include <pthread.h>
 #include <stdio.h>
 
 #include "bridge/azure/key_vault_client.h"
@@ -91,6 +92,39 @@ static void inspect_server_name(struct conf *conf, const struct entry *e, struct
     buffer_fini(&why);
 }
 
+/* The settings in force and their issues. A change need not inspect an action again that had none. */
+static struct {
+    pthread_mutex_t    lock;
+    struct conf       *conf GUARDED_BY(lock);    /* one reference, or NULL */
+    struct conf_report report GUARDED_BY(lock);
+} inspected = { .lock = PTHREAD_MUTEX_INITIALIZER };
+
+static bool is_known_good(const struct conf *conf, const struct entry *e)
+{
+    bool is_good;
+
+    (void)pthread_mutex_lock(&inspected.lock);
+    is_good = e->role == CONDUIT_ACTION && inspected.conf && inspected.conf->profile == conf->profile &&
+              inspected.conf->compat == conf->compat &&
+              conf_value_is_same(e->value, conf_value_get(conf_value_get(inspected.conf->actions, view_of(e->type)),
+                                                          view_of(e->name)));
+    for (size_t i = 0; is_good && i < inspected.report.count; i++)
+        is_good = !view_starts_with(view_of(inspected.report.items[i].key), view_of(e->key));
+    (void)pthread_mutex_unlock(&inspected.lock);
+    return is_good;
+}
+
+/* Takes over the report. */
+static void remember_inspection(struct conf *conf, struct conf_report report)
+{
+    (void)pthread_mutex_lock(&inspected.lock);
+    conf_unref(inspected.conf);
+    conf_report_fini(&inspected.report);
+    inspected.conf = conf_ref(conf);
+    inspected.report = report;
+    (void)pthread_mutex_unlock(&inspected.lock);
+}
+
 static void inspect_keys(struct conf *conf, const struct entry *e, struct conf_report *report)
 {
     const struct connector_type *t = connector_type_find(view_of(e->type));
@@ -101,8 +135,8 @@ static void inspect_keys(struct conf *conf, const struct entry *e, struct conf_r
     conf_schema_fn              *parameters;
     char                         key[KEY_MAX + 20];
 
-    if (!t)
-        return; /* conduit_new() reports that */
+    if (!t || is_known_good(conf, e)) /* conduit_new() reports an unknown type */
+        return;
     if (is_enabled)
         inspect_server_name(conf, e, report);
     conf_section_inspect(own + first, ARRAY_LEN(own) - first, conf, e->value, e->key, is_enabled, report);
@@ -182,7 +216,7 @@ void bridge_log_ignored_keys(struct conf *conf)
             log_warn(NULL, "setting_ignored key=%s file=%s line=%u reason=\"%s\"", report.items[i].key,
                      report.items[i].file, report.items[i].line, report.items[i].message);
     }
-    conf_report_fini(&report);
+    remember_inspection(conf, report);
 }
 
 /* ---- entries ---- */

@@ -156,7 +156,8 @@ static void start(struct broker *b, struct integration_entry *e)
 static void add_entry(struct entries *all, enum conduit_role role, const char *type, const char *name,
                       const struct conf_value *value)
 {
-    all->items = mem_realloc(all->items, (all->count + 1) * sizeof(*all->items));
+    if ((all->count & (all->count - 1)) == 0)    /* the array is full at each power of two */
+        all->items = mem_realloc(all->items, max_size(2 * all->count, 1) * sizeof(*all->items));
     all->items[all->count++] = (struct integration_entry){ .role = role,
                                                            .type = mem_strdup(type),
                                                            .name = mem_strdup(name),
@@ -183,14 +184,22 @@ static struct entries read_entries(struct conf *conf)
     return all;
 }
 
-static struct integration_entry *find_in(const struct entries *all, enum conduit_role role, const char *type,
-                                         const char *name)
+/* The search begins near the position that the entry has in another snapshot. */
+static struct integration_entry *find_in(const struct entries *all, const struct integration_entry *wanted, size_t near)
 {
-    for (size_t i = 0; i < all->count; i++)
-        if (all->items[i].role == role && strcmp(all->items[i].type, type) == 0 &&
-            strcmp(all->items[i].name, name) == 0)
-            return &all->items[i];
+    for (size_t i = 0; i < all->count; i++) {
+        struct integration_entry *e = &all->items[(near + all->count - 1 + i) % all->count];
+
+        if (e->role == wanted->role && strcmp(e->name, wanted->name) == 0 && strcmp(e->type, wanted->type) == 0)
+            return e;
+    }
     return NULL;
+}
+
+/* It works, and only other actions or rules have changed: nothing else lets two snapshots share a value. */
+static bool is_untouched(const struct integration_entry *e, const struct integration_entry *before)
+{
+    return before && before->link && before->value == e->value;
 }
 
 /* One that says what it said before goes on as it is. */
@@ -230,15 +239,19 @@ void integration_load(struct broker *b, struct conf *conf)
 
     sinks_follow_conf(conf);
     for (size_t i = 0; i < before.count; i++)
-        if (before.items[i].role == CONDUIT_ACTION &&
-            !find_in(&fresh, CONDUIT_ACTION, before.items[i].type, before.items[i].name))
+        if (before.items[i].role == CONDUIT_ACTION && !find_in(&fresh, &before.items[i], i))
             end_sink(&before.items[i]);
     for (size_t i = 0; i < fresh.count; i++) {
-        struct integration_entry *e = &fresh.items[i];
+        struct integration_entry *e = &fresh.items[i], *old = find_in(&before, e, i);
 
+        if (is_untouched(e, old)) {
+            e->link = old->link;
+            old->link = NULL;
+            continue;
+        }
         if (e->enable)
             make_link(b, conf, e);
-        keep_link(e, find_in(&before, e->role, e->type, e->name));
+        keep_link(e, old);
         if (e->role == CONDUIT_ACTION)
             set_up_sink(conf, e);
     }
@@ -249,10 +262,8 @@ void integration_load(struct broker *b, struct conf *conf)
 }
 
 /* What is no worse than now stands in nobody's way. */
-static bool is_wrong_already(const struct integration_entry *e, struct view why)
+static bool is_wrong_already(const struct integration_entry *before, struct view why)
 {
-    const struct integration_entry *before = find_in(&now, e->role, e->type, e->name);
-
     return before && before->wrong && view_eq_str(why, before->wrong);
 }
 
@@ -261,14 +272,15 @@ void integration_check(struct conf *conf, void (*wrong)(void *arg, const char *k
     struct entries all = read_entries(conf);
 
     for (size_t i = 0; i < all.count; i++) {
-        struct integration_entry *e = &all.items[i];
+        struct integration_entry *e = &all.items[i], *before = find_in(&now, e, i);
         struct buffer             why;
         char                      key[400];
 
         buffer_init(&why);
-        if (e->enable && !is_edge_node(conf, e)) /* bridge_find_invalid() checks that */
+        /* bridge_find_invalid() checks the edge node. */
+        if (e->enable && !is_edge_node(conf, e) && !is_untouched(e, before))
             e->link = new_conduit(conf, e, "", &why);
-        if (buffer_len(&why) && !is_wrong_already(e, buffer_view(&why))) {
+        if (buffer_len(&why) && !is_wrong_already(before, buffer_view(&why))) {
             buffer_append(&why, "", 1);
             (void)snprintf(key, sizeof(key), "%s.%s.%s", conduit_roots[e->role], e->type, e->name);
             wrong(arg, key, buffer_view(&why).p);
@@ -321,12 +333,12 @@ bool integration_stop(void)
 const struct integration_entry *integration_find(enum conduit_role role, struct view id)
 {
     for (size_t i = 0; i < now.count; i++) {
-        char *its = id_of(&now.items[i]);
-        bool  equal = now.items[i].role == role && view_eq_str(id, its);
+        const struct integration_entry *e = &now.items[i];
+        size_t                          colon = strlen(e->type);
 
-        free(its);
-        if (equal)
-            return &now.items[i];
+        if (e->role == role && id.len > colon && id.p[colon] == ':' && view_starts_with(id, view_of(e->type)) &&
+            view_eq_str(view_skip(id, colon + 1), e->name))
+            return e;
     }
     return NULL;
 }

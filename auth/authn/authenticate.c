@@ -19,6 +19,7 @@
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text_file.h"
 #include "conf/settings/features/bundles.h"
+#include "conf/settings/walk.h"
 
 /* ---- the chains in force ---- */
 
@@ -113,7 +114,7 @@ void auth_reload(struct conf *before, struct conf *after)
 {
     struct difference d = { .in_chains = stamp_of_files(after) != files_stamp };
 
-    (void)conf_diff(before, after, look, &d);
+    (void)conf_diff_brief(before, after, look, &d);
     if (!d.in_chains) {    /* their files may say something else */
         revocation_start(after);
         psk_load(after);

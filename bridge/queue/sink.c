@@ -12,6 +12,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/name_map.h"
 #include "broker/store/durable_store.h"
 #include "broker/store/node_state.h"
 #include "cluster/consensus/cluster.h"
@@ -20,6 +21,7 @@
 static struct {
     pthread_mutex_t lock;
     struct sink    *first;      /* GUARDED_BY(lock) */
+    struct name_map by_id;      /* GUARDED_BY(lock); their addresses */
     struct broker  *broker;
     struct queues  *queues;
     struct cluster *cluster;
@@ -40,11 +42,12 @@ static struct sink *first(void)
 
 struct sink *sink_find(struct view id)
 {
-    struct sink *s = first();
+    struct sink *s;
 
-    while (s && (s->is_rule_input || !view_eq_str(id, s->id)))
-        s = s->next;
-    return s;
+    (void)pthread_mutex_lock(&all.lock);
+    s = (struct sink *)(uintptr_t)name_map_get(&all.by_id, id);
+    (void)pthread_mutex_unlock(&all.lock);
+    return s && !s->is_rule_input ? s : NULL;
 }
 
 void sink_note_target(struct view id, bool is_reachable)
@@ -127,7 +130,7 @@ struct sink *sink_of(struct view id)
     struct sink *s;
 
     (void)pthread_mutex_lock(&all.lock);
-    for (s = all.first; s && !view_eq_str(id, s->id); s = s->next) {}
+    s = (struct sink *)(uintptr_t)name_map_get(&all.by_id, id);
     if (!s) {
         s = mem_zalloc(sizeof(*s));
         s->id = mem_strndup(id);
@@ -140,6 +143,7 @@ struct sink *sink_of(struct view id)
         atomic_init(&s->age_alarm_ms, SINK_AGE_ALARM_MS);
         s->next = all.first;
         all.first = s;
+        name_map_put(&all.by_id, id)->value = (uintptr_t)s;
     }
     (void)pthread_mutex_unlock(&all.lock);
     return s;
@@ -204,6 +208,7 @@ void sinks_free(void)
         free((char *)(uintptr_t)s->id);
         free(s);
     }
+    name_map_clear(&all.by_id);
     all.broker = NULL;
     all.queues = NULL;
     all.cluster = NULL;

@@ -15,6 +15,7 @@
 #include "broker/store/durable_store.h"
 #include "broker/store/node_state.h"
 #include "conf/settings/features/proxy_setting.h"
+#include "conf/settings/walk.h"
 
 static void log_key(const char *key, const char *before, const char *after, enum conf_applies applies)
 {
@@ -91,7 +92,7 @@ void broker_reload_set_routine(bool is_routine)
 void broker_put_in_force(struct broker *b, struct conf *conf)
 {
     struct conf *old = b->conf;
-    size_t changes = conf_diff(old, conf, log_change, &(struct snapshots){ old, conf });
+    size_t changes = conf_diff_brief(old, conf, log_change, &(struct snapshots){ old, conf });
 
     (void)pthread_mutex_lock(&conf_lock);
     b->conf = conf;

@@ -539,7 +539,7 @@ void conf_apply_section(struct conf_apply *a, const struct conf_schema *s, const
     a->is_disabled = was_disabled;
     if (s == conf_schema_tls_client())
         complete_client_tls(out, object);
-    for (uint32_t i = 0; object && i < object->count && !a->quiet; i++)
+    for (uint32_t i = 0; object && i < object->count && !a->quiet && !a->skips_unknown; i++)
         conf_unknown_check(a->report, s, path_text(a), object->keys[i], object->items[i]);
 }
 

@@ -22,6 +22,7 @@ struct conf_apply {
     bool                quiet;       /* reports nothing: somebody else reads the same values and does */
     struct buffer       path;        /* where we are, for messages */
     bool                checks_types; /* reports what does not fit a row's struct conf_type or CONF_RAW_FIELDS */
+    bool                skips_unknown; /* does not look for keys that no row declares */
     bool                is_disabled;  /* inside a section with enable = false, where nothing is required */
     bool                in_free_form; /* inside a RAW value, where every error is only CONF_INVALID */
     bool                forgives_unused; /* the same for a row that nothing reads: it must not stop a connector */

@@ -529,10 +529,10 @@ static enum status replace_file(struct put *p, struct conf_value *after, struct 
     return finish(p->file->path, part, st);
 }
 
-/* ---- one rule ---- */
+/* ---- one rule or action ---- */
 
 /* NULL: all files must be loaded to get the snapshot for this text. */
-static struct conf *follow_one_rule(const struct conf_cluster_file *f, struct view text)
+static struct conf *follow_one_entry(const struct conf_cluster_file *f, struct view text)
 {
     if (!f->in_force || !f->in_force->conf)
         return NULL;
@@ -556,11 +556,13 @@ static enum status replace_known(const struct conf_cluster_file *f, struct view 
     return st;
 }
 
-/* The request sets or removes one whole rule, and nothing else. */
-static bool is_of_one_rule(const struct conf_change *c, const struct conf_value *asked)
+/* The request sets or removes one whole rule or action, and nothing else. */
+static bool is_of_one_entry(const struct conf_change *c, const struct conf_value *asked)
 {
-    if (c->depth != 3 || !view_eq_str(c->place[0], "rule_engine") || !view_eq_str(c->place[1], "rules") ||
-        has_hidden_text(asked))
+    bool is_rule = c->depth == 3 && view_eq_str(c->place[0], "rule_engine") && view_eq_str(c->place[1], "rules");
+    bool is_action = c->depth == 3 && view_eq_str(c->place[0], "actions");
+
+    if (!(is_rule || is_action) || has_hidden_text(asked))
         return false;
     if (asked->count == 0)
         return true;
@@ -570,18 +572,21 @@ static bool is_of_one_rule(const struct conf_change *c, const struct conf_value 
 }
 
 /* False: nothing has happened, and the change has to go the way of all others. */
-static bool change_one_rule(struct put *p, struct conf_value *asked, enum status *st)
+static bool change_one_entry(struct put *p, struct conf_value *asked, enum status *st)
 {
     const struct conf_cluster_file *f = p->file;
     const struct conf_change       *c = p->change;
     struct buffer                   text = { 0 };
     struct conf                    *next = NULL;
+    const struct conf_value        *entry;
 
-    if (!f->in_force || !is_of_one_rule(c, asked))
+    if (!f->in_force || !is_of_one_entry(c, asked) || (f->omits && view_eq_str(c->place[0], "actions")))
         return false;
-    if (conf_rule_lines_edit(buffer_view(&f->in_force->text), conf_arena_text(&p->wanted.arena, c->place[2]),
-                             value_at(conf_upgrade(&p->wanted.arena, asked), c->place, c->depth), &text))
-        next = follow_one_rule(f, buffer_view(&text));
+    entry = value_at(conf_upgrade(&p->wanted.arena, asked), c->place, c->depth);
+    if (!entry && asked->count > 0)    /* an old name of its type */
+        return false;
+    if (conf_rule_lines_edit(buffer_view(&f->in_force->text), c->place, entry, &text))
+        next = follow_one_entry(f, buffer_view(&text));
     if (next && f->check && !f->check(f->arg, next)) {
         *st = ST_INVALID;
         conf_unref(next);
@@ -641,7 +646,7 @@ enum status conf_cluster_file_change(const struct conf_cluster_file *f, const st
     hocon_init(&p.before, &p.report);
     if ((c->file ? hocon_add_file(&p.wanted, c->file, true) : hocon_add_text(&p.wanted, "request", c->text)) == ST_OK)
         asked = hocon_resolve(&p.wanted);
-    if (asked && change_one_rule(&p, asked, &st))
+    if (asked && change_one_entry(&p, asked, &st))
         goto out;
     if (asked)
         before = read_file(&p.before, f->path);
@@ -683,7 +688,7 @@ static enum status try_text(const struct conf_cluster_file *f, const char *part,
 
 enum status conf_cluster_file_take(const struct conf_cluster_file *f, struct view text)
 {
-    struct conf *next = follow_one_rule(f, text);
+    struct conf *next = follow_one_entry(f, text);
     char        *part;
 
     if (next)
@@ -694,7 +699,7 @@ enum status conf_cluster_file_take(const struct conf_cluster_file *f, struct vie
 
 enum status conf_cluster_file_try(const struct conf_cluster_file *f, struct view text)
 {
-    struct conf *next = follow_one_rule(f, text);
+    struct conf *next = follow_one_entry(f, text);
     char        *trial = NULL;
     enum status  st;
 

@@ -21,7 +21,7 @@ struct conf_value;
 
 typedef void conf_error_fn(void *arg, const char *key, const char *why);
 
-/* What the node runs with. The change of one rule starts from it, and reads no other rule. */
+/* What the node runs with. The change of one rule or action starts from it, and reads no other. */
 struct conf_in_force {
     struct conf  *conf;    /* NULL: not known */
     struct buffer text;    /* of the file, which `conf` was loaded with */
@@ -63,7 +63,7 @@ struct conf_change {
 /* ST_INVALID: nothing has changed, and error() was told why; ST_IO: nothing has changed, logged; else of agree(). */
 MUST_USE enum status conf_cluster_file_change(const struct conf_cluster_file *f, const struct conf_change *c);
 
-/* The whole file as another node has it; agree() is not asked, nor check() if only one rule differs. Errors as above. */
+/* The whole file as another node has it; agree() is not asked, nor check() if only one rule or action differs. Errors as above. */
 MUST_USE enum status conf_cluster_file_take(const struct conf_cluster_file *f, struct view text);
 /* Loads it and asks check(); nothing changes. */
 MUST_USE enum status conf_cluster_file_try(const struct conf_cluster_file *f, struct view text);

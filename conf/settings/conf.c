@@ -180,7 +180,7 @@ static void name_log_files(struct hocon *h, struct conf_value *root)
 struct snapshot_memory {
     struct conf_arena arena;
     struct conf      *shared;        /* one reference: the snapshot also points into that one's memory; or NULL */
-    unsigned          rule_texts;    /* of conf_with_rule(): how many it keeps, itself or through `shared` */
+    unsigned          entry_texts;    /* of conf_with_entry_text(): how many it keeps, itself or through `shared` */
 };
 
 static struct snapshot_memory *memory_of(const struct conf *c)
@@ -189,11 +189,11 @@ static struct snapshot_memory *memory_of(const struct conf *c)
 }
 
 /* Gives the snapshot the arena in which it lies. */
-static struct conf *keep_arena(struct conf *c, struct conf_arena *arena, struct conf *shared, unsigned rule_texts)
+static struct conf *keep_arena(struct conf *c, struct conf_arena *arena, struct conf *shared, unsigned entry_texts)
 {
     struct snapshot_memory *memory = mem_alloc(sizeof(*memory));
 
-    *memory = (struct snapshot_memory){ *arena, shared ? conf_ref(shared) : NULL, rule_texts };
+    *memory = (struct snapshot_memory){ *arena, shared ? conf_ref(shared) : NULL, entry_texts };
     c->_arena = &memory->arena;
     conf_arena_init(arena);
     return c;
@@ -344,14 +344,14 @@ void conf_unref(struct conf *c)
     }
 }
 
-/* ---- one rule changes ---- */
+/* ---- one rule or action changes ---- */
 
-enum { RULE_TEXTS_MAX = 128 };
+enum { ENTRY_TEXTS_MAX = 128 };
 
-static bool concern_rules(const struct conf_issue *issues, size_t count)
+static bool concern_kind(const struct conf_entry_text *entry, const struct conf_issue *issues, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (view_starts_with(view_of(issues[i].key), VIEW("rule_engine")))
+        if (view_starts_with(view_of(issues[i].key), entry->type ? VIEW("actions") : VIEW("rule_engine")))
             return true;
     }
     return false;
@@ -368,8 +368,19 @@ static bool move_to_line(struct conf_value *v, uint32_t line)
     return v->type != CONF_V_NULL;
 }
 
-/* A snapshot of defaults and this rule, which keeps `shared` alive. NULL: the rule causes a message. */
-static struct conf *load_rule(const struct conf_source *src, const struct conf_rule_text *rule, struct conf *shared)
+/* An action that yields a rule, or that gets another type, is not usable. */
+static bool is_usable_alone(const struct conf *c, const struct conf_entry_text *entry, const struct conf_report *report)
+{
+    bool is_whole =
+        entry->type ? c->rule_engine.rules_count == 0 && conf_member(conf_member(c->actions, entry->type), entry->name)
+                    : c->rule_engine.rules_count == 1;
+
+    return is_whole && report->errors == 0 && !concern_kind(entry, report->items, report->count) &&
+           !concern_kind(entry, c->_invalid, c->_invalid_count);
+}
+
+/* A snapshot of defaults and this entry, which keeps `shared` alive. NULL: the entry causes a message. */
+static struct conf *load_entry(const struct conf_source *src, const struct conf_entry_text *entry, struct conf *shared)
 {
     struct conf_report report;
     struct hocon       h;
@@ -378,13 +389,12 @@ static struct conf *load_rule(const struct conf_source *src, const struct conf_r
 
     conf_report_init(&report);
     hocon_init(&h, &report);
-    root = hocon_add_text(&h, conf_arena_text(&h.arena, view_of(rule->file)), rule->text) == ST_OK ? hocon_resolve(&h)
-                                                                                                   : NULL;
-    if (root && root->count == 1 && move_to_line(root, rule->line))
+    root = hocon_add_text(&h, conf_arena_text(&h.arena, view_of(entry->file)), entry->text) == ST_OK ? hocon_resolve(&h)
+                                                                                                     : NULL;
+    if (root && root->count == 1 && move_to_line(root, entry->line))
         c = build(&h, src, root);
-    if (c && report.errors == 0 && c->rule_engine.rules_count == 1 && !concern_rules(report.items, report.count) &&
-        !concern_rules(c->_invalid, c->_invalid_count))
-        c = keep_arena(c, &h.arena, shared, memory_of(shared)->rule_texts + 1);
+    if (c && is_usable_alone(c, entry, &report))
+        c = keep_arena(c, &h.arena, shared, memory_of(shared)->entry_texts + 1);
     else
         c = NULL;
     hocon_fini(&h);
@@ -400,7 +410,7 @@ static void replace_rule(struct conf *c, struct conf_arena *a, const char *id, c
 
     c->rule_engine.rules = conf_arena_alloc(a, (c->rule_engine.rules_count + 1) * sizeof(*old));
     for (size_t i = 0; i < c->rule_engine.rules_count; i++) {
-        if (strcmp(old[i].id, id) != 0)
+        if (!id || strcmp(old[i].id, id) != 0)
             c->rule_engine.rules[count++] = old[i];
     }
     if (added)
@@ -408,34 +418,62 @@ static void replace_rule(struct conf *c, struct conf_arena *a, const char *id, c
     c->rule_engine.rules_count = count;
 }
 
-/* Copies every object on the way to the rules, so that the tree does not point into the previous copy. */
-static struct conf_value *tree_with_rule(struct conf_arena *a, struct conf_value *tree, const char *id,
-                                         const struct conf *added)
+/* A copy without `name`, or with `added` in its place at the end. */
+static struct conf_value *copy_entries(struct conf_arena *a, const struct conf_value *old, const char *name,
+                                       struct conf_value *added)
 {
-    struct conf_value       *engine = conf_member(tree, "rule_engine");
-    const struct conf_value *old = conf_member(engine, "rules");
-    struct conf_value       *rules = conf_only(a, old, "");
+    struct conf_value *copy = conf_only(a, old, "");
 
     for (uint32_t i = 0; conf_is_object(old) && i < old->count; i++) {
-        if (strcmp(old->keys[i], id) != 0)
-            conf_value_put(a, rules, view_of(old->keys[i]), old->items[i]);
+        if (!name || strcmp(old->keys[i], name) != 0)
+            conf_value_put(a, copy, view_of(old->keys[i]), old->items[i]);
     }
     if (added)
-        conf_value_put(a, rules, view_of(id), conf_member(conf_value_at(added->_tree, "rule_engine.rules"), id));
-    return conf_with(a, tree, "rule_engine", conf_with(a, engine, "rules", rules));
+        conf_value_put(a, copy, view_of(name), added);
+    return copy;
 }
 
-struct conf *conf_with_rule(struct conf *conf, const struct conf_source *src, const char *id,
-                            const struct conf_rule_text *rule)
+/* These two copy every object on the way to the entries, so that `c` does not point into the previous copy. `added` may be NULL,
+ * and so may `id` and `entry->type`, for a copy without a change. */
+static void copy_rules(struct conf *c, struct conf_arena *a, const char *id, const struct conf *added)
+{
+    struct conf_value *engine = conf_member(c->_tree, "rule_engine"), *old = conf_member(engine, "rules");
+    struct conf_value *rule = id && added ? conf_member(conf_value_at(added->_tree, "rule_engine.rules"), id) : NULL;
+
+    if (old || rule)
+        c->_tree = conf_with(a, c->_tree, "rule_engine", conf_with(a, engine, "rules", copy_entries(a, old, id, rule)));
+    replace_rule(c, a, id, rule ? added : NULL);
+}
+
+static void copy_actions(struct conf *c, struct conf_arena *a, const struct conf_entry_text *entry,
+                         const struct conf *added)
+{
+    struct conf_value *types;
+
+    if (!conf_is_object(c->actions))
+        return;
+    types = copy_entries(a, c->actions, NULL, NULL);
+    for (uint32_t i = 0; i < types->count; i++) {
+        const char        *name = entry->type && strcmp(types->keys[i], entry->type) == 0 ? entry->name : NULL;
+        struct conf_value *action = name && added ? conf_member(conf_member(added->actions, entry->type), name) : NULL;
+
+        if (conf_is_object(types->items[i]))
+            types->items[i] = copy_entries(a, types->items[i], name, action);
+    }
+    c->actions = types;
+    c->_tree = conf_with(a, c->_tree, "actions", types);
+}
+
+struct conf *conf_with_entry_text(struct conf *conf, const struct conf_source *src, const struct conf_entry_text *entry)
 {
     struct conf      *shared = memory_of(conf)->shared ? memory_of(conf)->shared : conf;
     struct conf      *added = NULL, *next;
     struct conf_arena arena;
 
-    if (memory_of(shared)->rule_texts >= RULE_TEXTS_MAX || concern_rules(conf->_invalid, conf->_invalid_count))
+    if (memory_of(shared)->entry_texts >= ENTRY_TEXTS_MAX || concern_kind(entry, conf->_invalid, conf->_invalid_count))
         return NULL;
-    if (rule->text.len > 0) {
-        shared = added = load_rule(src, rule, shared);
+    if (entry->text.len > 0) {
+        shared = added = load_entry(src, entry, shared);
         if (!added)
             return NULL;
     }
@@ -445,9 +483,9 @@ struct conf *conf_with_rule(struct conf *conf, const struct conf_source *src, co
     memcpy((char *)next + sizeof(next->_refs), (const char *)conf + sizeof(conf->_refs),
            sizeof(*next) - sizeof(next->_refs));
     atomic_init(&next->_refs, 1);
-    next->_tree = tree_with_rule(&arena, conf->_tree, id, added);
-    replace_rule(next, &arena, id, added);
-    keep_arena(next, &arena, shared, memory_of(shared)->rule_texts);
+    copy_rules(next, &arena, entry->type ? NULL : entry->name, added);
+    copy_actions(next, &arena, entry, added);
+    keep_arena(next, &arena, shared, memory_of(shared)->entry_texts);
     conf_unref(added);
     return next;
 }

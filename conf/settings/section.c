@@ -101,6 +101,7 @@ enum status conf_section_read(const struct conf_schema *s, const struct conf *sn
     a.profile = snapshot->profile;
     a.compat = snapshot->compat;
     a.forgives_unused = true;
+    a.skips_unknown = true;    /* conf_section_inspect() reports them */
     read.settings = conf_arena_alloc(read._arena, s->size);
     conf_apply_section(&a, s, v, read.settings);
     for (size_t i = 0; i < report.count; i++) {

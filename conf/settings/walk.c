@@ -211,10 +211,14 @@ void conf_each_text(const struct conf *c, conf_text_fn *fn, void *arg)
 
 /* ---- difference ---- */
 
+enum { LARGE_VALUES = 200 };    /* in a free-form setting, which is then printed only if that is needed */
+
 struct entry {
     char                  *key;
-    char                  *shown;
+    char                  *shown;    /* this and the next are "{...}" if it is large */
     char                  *real;
+    const struct conf_value *tree;   /* of a free-form setting; else NULL */
+    bool                   is_large;
     const struct conf_row *row;
     bool                   is_element;
     size_t                 order;
@@ -229,16 +233,21 @@ static bool collect(void *arg, const char *key, const struct conf_row *row, cons
 {
     struct entries *e = arg;
     struct buffer   shown, real;
+    const struct conf_value *tree =
+        field && row->kind == CONF_KIND_RAW ? *(const struct conf_value *const *)field : NULL;
+    bool            is_large = tree && tree->type == CONF_V_OBJECT && tree->_weight > LARGE_VALUES;
 
     if (e->count == e->capacity) {
         e->capacity = e->capacity ? e->capacity * 2 : 256;
         e->items = mem_realloc(e->items, e->capacity * sizeof(*e->items));
     }
-    print_both(row, field, &shown, &real);
+    print_both(row, is_large ? NULL : field, &shown, &real);
     e->items[e->count] = (struct entry){
         .key = mem_strdup(key),
         .shown = mem_strdup(buffer_view(&shown).p),
         .real = mem_strdup(buffer_view(&real).p),
+        .tree = tree,
+        .is_large = is_large,
         .row = row,
         .is_element = !field,
         .order = e->count,
@@ -247,6 +256,11 @@ static bool collect(void *arg, const char *key, const struct conf_row *row, cons
     buffer_fini(&shown);
     buffer_fini(&real);
     return true;
+}
+
+static bool is_same_value(const struct entry *a, const struct entry *b)
+{
+    return a->is_large || b->is_large ? conf_value_is_same(a->tree, b->tree) : strcmp(a->real, b->real) == 0;
 }
 
 static int by_key(const void *a, const void *b)
@@ -340,7 +354,7 @@ static size_t collect_changes(const struct entries *before, const struct entries
         const struct entry *y = a < after->count ? &after->items[a] : NULL;
         int                 order = !x ? 1 : !y ? -1 : strcmp(x->key, y->key);
 
-        if (order == 0 && strcmp(x->real, y->real) != 0)
+        if (order == 0 && !is_same_value(x, y))
             out[n++] = (struct change){ x, y, y->order * 2 + 1 };
         else if (order < 0)
             out[n++] = (struct change){ x, NULL, x->order * 2 };
@@ -392,10 +406,20 @@ static bool is_inherited(const struct change *ch, const struct entries *before, 
     const struct entry *x = key ? entry_find(before, key) : NULL;
     const struct entry *y = key ? entry_find(after, key) : NULL;
 
-    return x && y && strcmp(x->real, ch->before->real) == 0 && strcmp(y->real, ch->after->real) == 0;
+    return x && y && is_same_value(x, ch->before) && is_same_value(y, ch->after);
 }
 
-static size_t report_changes(const struct conf *before, const struct conf *after, struct same_rules same,
+/* `e` may be NULL. */
+static const char *shown_text(const struct entry *e, bool is_brief, struct buffer *room)
+{
+    if (!e || !e->is_large || is_brief)
+        return e ? e->shown : NULL;
+    conf_print(e->row, &e->tree, room);
+    buffer_append(room, "", 1);
+    return buffer_view(room).p;
+}
+
+static size_t report_changes(const struct conf *before, const struct conf *after, struct same_rules same, bool is_brief,
                              conf_change_fn *fn, void *arg)
 {
     struct entries    old, new;
@@ -409,13 +433,16 @@ static size_t report_changes(const struct conf *before, const struct conf *after
     for (size_t i = 0; i < count; i++) {
         const struct change *ch = &changes[i];
         const struct entry  *e = ch->after ? ch->after : ch->before;
+        struct buffer        was = { 0 }, is = { 0 };
 
         if (is_inside_another(ch, &old, &new) || is_inherited(ch, &old, &new))
             continue;
         reported++;
         if (fn)
-            fn(arg, e->key, ch->before ? ch->before->shown : NULL, ch->after ? ch->after->shown : NULL,
+            fn(arg, e->key, shown_text(ch->before, is_brief, &was), shown_text(ch->after, is_brief, &is),
                e->row->applies);
+        buffer_fini(&was);
+        buffer_fini(&is);
     }
     free(changes);
     entries_fini(&old);
@@ -425,10 +452,15 @@ static size_t report_changes(const struct conf *before, const struct conf *after
 
 size_t conf_diff(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg)
 {
-    return report_changes(before, after, count_same_rules(before, after), fn, arg);
+    return report_changes(before, after, count_same_rules(before, after), false, fn, arg);
+}
+
+size_t conf_diff_brief(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg)
+{
+    return report_changes(before, after, count_same_rules(before, after), true, fn, arg);
 }
 
 void conf_diff_but_rules(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg)
 {
-    (void)report_changes(before, after, (struct same_rules){ .at_start = SIZE_MAX }, fn, arg);
+    (void)report_changes(before, after, (struct same_rules){ .at_start = SIZE_MAX }, true, fn, arg);
 }

@@ -13,7 +13,9 @@ void conf_walk(const struct conf *c, conf_walk_fn *fn, void *arg);
 typedef void conf_text_fn(void *arg, const char *key, const char *shown, const char *real);
 void conf_each_text(const struct conf *c, conf_text_fn *fn, void *arg);
 
-/* As conf_diff(), without the rules, of which there may be thousands. */
+/* As conf_diff(), but the text of a large free-form setting, such as `actions`, is "{...}". */
+size_t conf_diff_brief(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg);
+/* The same without the rules, of which there may be thousands. */
 void conf_diff_but_rules(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg);
 
 /* What stands behind "zones.NAME.", which is the key for all zones, too. NULL: it is no key of a zone. */

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "conf/settings/walk.h"
+
 static void note_changed(void *arg, const char *key, const char *before, const char *after, enum conf_applies applies)
 {
     json_t *text = after ? json_string(after) : NULL;
@@ -14,7 +16,7 @@ static void note_changed(void *arg, const char *key, const char *before, const c
 
 void changed_keys(const struct conf *before, const struct conf *after, json_t *changed)
 {
-    (void)conf_diff(before, after, note_changed, changed);
+    (void)conf_diff_brief(before, after, note_changed, changed);
 }
 
 bool key_is_at_or_below(const char *key, const char *path)

@@ -136,7 +136,7 @@ static void on_conf_changed(struct broker *b, const struct conf *before, const s
     json_t            *changed;
     struct conf_report now;
 
-    if (conf_is_same_load(before, after)) /* only a rule has changed */
+    if (conf_is_same_load(before, after)) /* only a rule or action has changed */
         return;
     changed = json_object();
     changed_keys(before, after, changed);

@@ -9,6 +9,7 @@
 #include "conf/settings/changes/entries.h"
 #include "conf/settings/hocon/edit.h"
 #include "conf/settings/secrets/secret.h"
+#include "conf/settings/walk.h"
 
 struct comparison {
     const struct conf *before, *after;
@@ -120,5 +121,5 @@ static void note_difference(void *arg, const char *key, const char *before, cons
 
 void setting_changes(const struct conf *before, const struct conf *after, json_t *changes)
 {
-    (void)conf_diff(before, after, note_difference, &(struct comparison){ before, after, changes });
+    (void)conf_diff_brief(before, after, note_difference, &(struct comparison){ before, after, changes });
 }

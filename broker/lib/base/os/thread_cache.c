@@ -27,9 +27,7 @@ static struct {
     unsigned              count;
     struct cached_thread *ended;    /* the next thread that ends joins it */
     bool                  is_ending;
-} cache = { .lock = PTHREAD_MUTEX_INITIALIZER,
-            .has_shrunk = PTHREAD_COND_INITIALIZER,
-            .idle = LIST_INIT(cache.idle) };
+} cache = { .lock = PTHREAD_MUTEX_INITIALIZER, .has_shrunk = PTHREAD_COND_INITIALIZER, .idle = LIST_INIT(cache.idle) };
 
 /* Releases the lock. `t` may be NULL. */
 static void replace_ended(struct cached_thread *t)
@@ -90,7 +88,8 @@ bool thread_cache_run(const char *name, void (*run)(void *arg), void *arg)
     struct cached_thread *t;
 
     (void)pthread_mutex_lock(&cache.lock);
-    t = list_empty(&cache.idle) ? add_thread(name) : NODE_OWNER(list_pop_front(&cache.idle), struct cached_thread, link);
+    t = list_empty(&cache.idle) ? add_thread(name)
+                                : NODE_OWNER(list_pop_front(&cache.idle), struct cached_thread, link);
     if (t) {
         t->run = run;
         t->arg = arg;

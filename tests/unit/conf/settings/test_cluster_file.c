@@ -237,21 +237,26 @@ static void put_in_force(struct running *r)
     unload(&l);
 }
 
-/* `body` NULL removes the rule. */
-static enum status set_rule(struct running *r, const char *id, const char *body)
+/* `body` NULL removes the entry. */
+static enum status set_entry(struct running *r, const char *root, const char *kind, const char *id, const char *body)
 {
-    const struct view        place[] = { VIEW("rule_engine"), VIEW("rules"), view_of(id) };
+    const struct view        place[] = { view_of(root), view_of(kind), view_of(id) };
     struct conf_cluster_file file = { .source = &r->source, .path = cluster_file, .error = note, .in_force = &r->in_force };
     char                     text[300] = "";
     enum status              st;
 
     if (body)
-        (void)snprintf(text, sizeof(text), "rule_engine.rules.\"%s\" { %s }", id, body);
+        (void)snprintf(text, sizeof(text), "%s.%s.\"%s\" { %s }", root, kind, id, body);
     errors[0] = '\0';
     st = conf_cluster_file_change(&file, &(struct conf_change){ .text = view_of(text), .place = place, .depth = 3 });
     if (st == ST_OK)
         put_in_force(r);
     return st;
+}
+
+static enum status set_rule(struct running *r, const char *id, const char *body)
+{
+    return set_entry(r, "rule_engine", "rules", id, body);
 }
 
 static void stop_running(struct running *r)
@@ -276,6 +281,58 @@ static void test_a_change_of_one_rule_loads_no_other(void **state)
         assert_int_equal(set_rule(&r, id, exists && i % 5 == 0 ? NULL : body), ST_OK);
     }
     assert_int_equal(r.whole_loads, 2);    /* the first, and one that frees the replaced rules */
+    stop_running(&r);
+}
+
+static void test_a_change_of_one_action_loads_no_other(void **state)
+{
+    static const char *const types[] = { "http", "pgsql" };
+    struct running           r = { .source = { .file = main_file, .data_dir = data_dir } };
+    char                     name[16], body[100];
+
+    (void)state;
+    for (unsigned i = 0; i < ARRAY_LEN(types); i++)
+        assert_int_equal(set_entry(&r, "actions", types[i], "first", "connector = c"), ST_OK);
+    for (unsigned i = 0; i < 60; i++) {    /* the settings become large, and rules lie between the actions */
+        const char *type = types[i / 2 % 2];
+        bool        exists;
+
+        (void)snprintf(name, sizeof(name), "a.%u", i * i % 37);
+        (void)snprintf(body, sizeof(body), "connector = c, tags = [1, 2, 3, 4, 5, 6, 7], parameters.body = \"x\\n%u\"",
+                       i);
+        exists = conf_value_get(conf_value_at(r.in_force.conf->actions, type), view_of(name)) != NULL;
+        assert_int_equal(set_entry(&r, "actions", type, name, exists && i % 3 == 0 ? NULL : body), ST_OK);
+        assert_int_equal(set_rule(&r, name, "sql = x"), ST_OK);
+    }
+    assert_int_equal(set_entry(&r, "actions", "http", "first", NULL), ST_OK);
+    assert_int_equal(r.whole_loads, ARRAY_LEN(types));
+    stop_running(&r);
+}
+
+static void test_an_action_that_changes_more_than_itself_loads_all_files(void **state)
+{
+    static const struct {
+        const char *main_text, *type, *name, *body;
+        size_t      rules;
+    } steps[] = {
+        { "", "http", "a", "connector = c", 0 },
+        { "", "http", "b", "connector = c, local_topic = t", 1 },
+        { "", "http", "b", "connector = c", 0 },
+        { "", "webhook", "old", "connector = c", 0 },
+        { "", "mqtt", "only", "connector = c", 0 },
+        { "", "mqtt", "only", NULL, 0 },
+        { "actions.http.z.connector = c\n", "http", "c", "connector = c", 0 },
+        { "bridges.webhook.z.url = \"http://127.0.0.1\"\n", "http", "d", "connector = c", 0 },
+    };
+    struct running r = { .source = { .file = main_file, .data_dir = data_dir } };
+
+    (void)state;
+    for (unsigned i = 0; i < ARRAY_LEN(steps); i++) {
+        (void)write_file("main.conf", steps[i].main_text);
+        assert_int_equal(set_entry(&r, "actions", steps[i].type, steps[i].name, steps[i].body), ST_OK);
+        assert_int_equal(r.whole_loads, i + 1);
+        assert_int_equal(r.in_force.conf->rule_engine.rules_count, steps[i].rules);
+    }
     stop_running(&r);
 }
 
@@ -327,6 +384,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_readers_may_refuse, make_files, remove_folder),
         cmocka_unit_test_setup_teardown(test_a_text_can_be_tried, make_files, remove_folder),
         cmocka_unit_test_setup_teardown(test_a_change_of_one_rule_loads_no_other, make_files, remove_folder),
+        cmocka_unit_test_setup_teardown(test_a_change_of_one_action_loads_no_other, make_files, remove_folder),
+        cmocka_unit_test_setup_teardown(test_an_action_that_changes_more_than_itself_loads_all_files, make_files,
+                                        remove_folder),
         cmocka_unit_test_setup_teardown(test_a_rule_with_a_problem_is_judged_with_all_files, make_files, remove_folder),
         cmocka_unit_test_setup_teardown(test_the_text_of_another_node_is_followed_rule_by_rule, make_files,
                                         remove_folder),
