@@ -1,20 +1,24 @@
 """Jobs that must not cost more beside data that they do not touch: the rows "cliffs-..." of bench.py.
 
-Each row grows its data through three sizes, and repeats its jobs at each. docs/internals/thresholds.md lists the sizes at which
+Each row grows its data through three sizes, the `admin` rows through two, and repeats its jobs at each. docs/internals/thresholds.md lists the sizes at which
 the broker changes its method.
 """
+import json
+import os
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
+from urllib.parse import quote
 
 from brokers import Broker, DurableMainspring, RunFailed, load
-from rows.admin import Operator
+from rows.admin import Node, Operator
 from rows.cluster import cluster_of, together
-from rows.durable import KEPT, Disk, Plain
+from rows.durable import KEPT, Disk, Plain, leave_sessions
 from rows.streams import StreamNode
 from rows.subscribing import ms_until_retained
 from table import Line, Options
@@ -325,6 +329,131 @@ def short_absence(o: Options) -> list[Line]:
     return [job.line(sizes, "MB stored")]
 
 
-RUNS = {"cliffs-access": access_rules, "cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry,
+class ManagedNode(Node):
+    settings = []
+
+
+@contextmanager
+def managed_nodes(o: Options, count: int) -> Iterator[tuple[Any, Operator]]:
+    """A single broker or a cluster, for load() and process_cpu_ms(), and an operator at its first node."""
+    if count == 1:
+        with ManagedNode(None, "tcp", "log.console.level = warning", cast(Disk, o.disk).folder) as broker:
+            yield broker, Operator(broker.api_port())
+    else:
+        with cluster_of(o, count) as cluster:
+            yield together(cluster.nodes), Operator(cluster.nodes[0].api_port())
+
+
+def process_cpu_ms(target: Any) -> float:
+    """Of all its nodes, with the threads that have ended. The clock's number is that of clock_getcpuclockid(3)."""
+    return 1e3 * sum(time.clock_gettime(~int(pid) << 3 | 2) for pid in str(target.process.pid).split(","))
+
+
+@contextmanager
+def cpu_noted(target: Any, costs_ms: list[float]) -> Iterator[None]:
+    before = process_cpu_ms(target)
+    yield
+    costs_ms.append(process_cpu_ms(target) - before)
+
+
+def tenfold(work: str, size: int, nodes: int, costs_ms: Sequence[float]) -> Line:
+    small, large = costs_ms
+    return Line(f"{work.format(f'{size:,} / {10 * size:,}')}, {nodes} node{'s' * (nodes > 1)}: CPU",
+                f"{small:,.0f} / {large:,.0f} ms = {large / small:.1f}", "≤ 12", large <= 12 * small)
+
+
+def stored_sessions(o: Options) -> list[Line]:
+    """Each session has a filter of its own and one message. The search finds one of them."""
+    size, lines = o.of(3000, 300), []
+    for nodes in 1, 3:
+        exports: list[float] = []
+        searches: list[float] = []
+        with managed_nodes(o, nodes) as (target, operator):
+            for first in range(0, 10 * size, size):
+                numbers = ("-n", str(first))
+                leave_sessions(target, size, f"{AREA}/+/m%i/cmd/#", *numbers)
+                publish(target, f"{AREA}/line1/m%i/cmd/speed", size, 100, "-c", str(size), "--window", "1", "-m", "x" * 100, *numbers)
+                if first not in (0, 9 * size):
+                    continue
+                time.sleep(3)    # the sessions leave the memory, and the shards write checkpoints
+                operator.http.close()
+                with cpu_noted(target, exports):
+                    operator.ask("export", "POST", "/data/export")
+                with cpu_noted(target, searches):
+                    for i in range(1, 11):
+                        if operator.ask("search", "GET", f"/subscriptions?topic={quote(f'{AREA}/+/m{i}/cmd/#')}")["meta"]["count"] != 1:
+                            raise RunFailed("a search did not find its subscription")
+        lines += [tenfold("an export of {} sessions", size, nodes, exports),
+                  tenfold("ten searches by topic among {} subscriptions", size, nodes, searches)]
+    return [*lines, Line(f"the export of {10 * size:,} sessions, 3 nodes: CPU", f"{exports[1] / 1e3:.1f} s", "≤ 5.2", exports[1] <= 5200)]
+
+
+def provision(operator: Operator, count: int, port: int) -> None:
+    operator.ask("connector", "POST", "/connectors", {"type": "http", "name": "plant", "url": f"http://127.0.0.1:{port}"})
+    for i in range(count):
+        operator.ask("action", "POST", "/actions", {"type": "http", "name": f"m{i}", "connector": "plant",
+                                                    "parameters": {"path": f"/machines/{i}", "body": "${payload}"}})
+        operator.ask("rule", "POST", "/rules", {"id": f"m{i}", "sql": f'SELECT * FROM "{AREA}/+/m{i}/data/#"', "actions": [f"http:m{i}"]})
+
+
+def change_settings(operator: Operator, count: int) -> None:
+    for levels in range(count):
+        operator.ask("setting", "PUT", "/configs/global_zone", {"mqtt": {"max_topic_levels": 100 + levels}})
+
+
+def change_action(operator: Operator, count: int) -> None:
+    for i in range(count):
+        operator.ask("action", "PUT", "/actions/http:m1", {"connector": "plant", "parameters": {"path": f"/changed/{i}"}})
+
+
+class QuietHandler(BaseHTTPRequestHandler):
+    def log_message(self, *_: Any) -> None:
+        pass
+
+
+def provisioning(o: Options) -> list[Line]:
+    size, lines = o.of(100, 10), []
+    jobs: dict[str, Callable[[Operator], object]] = {
+        "ten changes of an action beside {} actions and rules": lambda operator: change_action(operator, 10),
+        "five changes of another setting beside {} actions and rules": lambda operator: change_settings(operator, 5),
+        "a list of {} actions": lambda operator: operator.ask("list", "GET", "/actions")}
+    with ThreadingHTTPServer(("127.0.0.1", 0), QuietHandler) as server, ThreadPoolExecutor() as pool, ExitStack() as stack:
+        server.socket.listen(1024)
+        pool.submit(server.serve_forever)
+        stack.callback(server.shutdown)
+        for nodes in 1, 3:
+            created: list[float] = []
+            costs_ms: dict[str, list[float]] = {name: [] for name in jobs}
+            threads = []
+            for count in size, 10 * size:
+                with managed_nodes(o, nodes) as (target, operator):
+                    with cpu_noted(target, created):
+                        provision(operator, count, server.server_port)
+                    for name, job in jobs.items():
+                        with cpu_noted(target, costs_ms[name]):
+                            job(operator)
+                    time.sleep(3)    # idle threads end
+                    threads.append(max(len(os.listdir(f"/proc/{pid}/task")) for pid in str(target.process.pid).split(",")))
+            lines += [tenfold("{} actions and rules are created by REST, one by one", size, nodes, created),
+                      *(tenfold(name, size, nodes, costs) for name, costs in costs_ms.items()),
+                      Line(f"threads of one of {nodes} nodes afterwards", f"{threads[0]:,} / {threads[1]:,}", "≤ 100", threads[1] <= 100)]
+    return lines
+
+
+def map_lookups(o: Options) -> list[Line]:
+    size, costs_ms = o.of(2000, 200), cast(list[float], [])
+    with managed_nodes(o, 1) as (target, operator):
+        for count in size, 10 * size:
+            test = {"sql": 'FOREACH map_keys(payload) AS k DO k INCASE map_get(k, payload) = 7 FROM "t"',
+                    "context": {"event_type": "message_publish", "topic": "t", "payload": json.dumps({f"machine_{i:06}": i for i in range(count)})}}
+            with cpu_noted(target, costs_ms):
+                for _ in range(10):
+                    if operator.ask("test", "POST", "/rule_test", test) != [{"k": "machine_000007"}]:
+                        raise RunFailed("the rule did not find its key")
+    return [tenfold("ten messages with a map_get for each of {} keys", size, 1, costs_ms)]
+
+
+RUNS = {"cliffs-admin-sessions": stored_sessions, "cliffs-admin-rules": provisioning, "cliffs-admin-maps": map_lookups,
+        "cliffs-access": access_rules, "cliffs-retained": retained, "cliffs-backlog": backlog, "cliffs-expiry": expiry,
         "cliffs-values": replaced_values, "cliffs-keys": new_keys, "cliffs-groups": shared_groups, "cliffs-merge": old_generation,
         "cliffs-absence": short_absence, "cliffs-sweep": sweep, "cliffs-compaction": compaction}
