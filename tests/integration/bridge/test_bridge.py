@@ -571,5 +571,6 @@ def test_a_full_disk_holds_back_what_has_to_go_to_a_queue():
         assert not c.publish("elsewhere", "x", qos=1).code & 0x80
         b.change("enable = true, connector", "enable = false, connector")    # then nobody has to have it
         assert eventually(lambda: not c.publish("t", "x", qos=1).code & 0x80)
+        b.change('["http:a"]', "[]")    # a rule must not name an action that does not exist
         b.change("actions.http.a", "actions.http.b")    # a slip
         assert eventually(lambda: "queue_without_action action=http:a waiting=" in b.log_text())
