@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/resource.h>
+#include <unistd.h>
 
 #include "broker/lib/base/list.h"
 #include "broker/lib/base/mem.h"
@@ -43,9 +45,16 @@ static void replace_ended(struct cached_thread *t)
     free(previous);
 }
 
+/* A thread inherits the priority of its creator, and cannot raise it. */
+static bool has_usual_priority(void)
+{
+    return getpriority(PRIO_PROCESS, 0) <= getpriority(PRIO_PROCESS, (id_t)getpid());
+}
+
 static void *serve(void *arg)
 {
     struct cached_thread *t = arg;
+    bool                  is_reusable = has_usual_priority();
 
     (void)pthread_mutex_lock(&cache.lock);
     while (t->run) {
@@ -59,7 +68,7 @@ static void *serve(void *arg)
         (void)pthread_mutex_lock(&cache.lock);
         t->run = NULL;
         list_push_front(&cache.idle, &t->link);
-        while (!t->run && !cache.is_ending && wait_for_condition(&t->is_wanted, &cache.lock, &until)) {}
+        while (is_reusable && !t->run && !cache.is_ending && wait_for_condition(&t->is_wanted, &cache.lock, &until)) {}
     }
     list_remove(&t->link);
     cache.count--;

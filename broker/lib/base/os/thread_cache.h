@@ -5,7 +5,7 @@
  * Unlike a thread pool it has no queue, so a function that blocks delays no other.
  *
  * Ownership  the process has one cache. A function must leave its thread's priority and thread-local state as it found them.
- * Threads    any.
+ * Threads    any but a worker, which may have its own table of descriptors.
  */
 #include "broker/lib/base/base.h"
 
