@@ -13,7 +13,7 @@ from support.devices.shared_plc import SharedPlc
 from support.faults.partition import SplittableCluster
 from support.nodes.api import Api
 from support.nodes.cluster import Cluster, Node
-from support.nodes.cluster_steps import ctl
+from support.nodes.cluster_steps import DURABLE, ctl
 from support.nodes.devices import USERS, Watcher, command, driver_pids, login
 from support.nodes.edge import NanomqFile
 from support.servers.modbus import serial_cable, server
@@ -33,8 +33,8 @@ def line(devices_of):
         yield plc, cluster
 
 
-def watch(node, topic="plant/#"):
-    return Watcher(login(node, f"watcher-{time.monotonic_ns()}", topic, keepalive=0))
+def watch(node, topic="plant/#", **how):
+    return Watcher(login(node, f"watcher-{time.monotonic_ns()}", topic, keepalive=0, **how))
 
 
 def retained(node, topic):
@@ -97,10 +97,14 @@ def test_devices_spread_and_a_planned_stop_hands_them_over():
 
 @pytest.mark.parametrize("fault", [pytest.param("dies", marks=pytest.mark.slow), "is cut off"])
 def test_another_node_reads_when_the_owner(fault):
-    with line(lambda plc, node: plc.device(node, 1, "timeout = 2s")) as (plc, cluster):
+    with line(lambda plc, node: plc.device(node, 1)) as (plc, cluster):
+        def disconnect_old_owner(node, _):
+            if node == old:
+                raise ConnectionResetError
+
         old = plc.reader(1)
         other = cluster.nodes[old - 1]
-        watcher = watch(other)
+        watcher = watch(other, **DURABLE)    # so that it also gets what reaches the log late
         watcher.until("plant/d1/speed", value=1)
 
         if fault == "dies":
@@ -108,8 +112,9 @@ def test_another_node_reads_when_the_owner(fault):
         else:
             cluster.isolate(cluster.nodes[old])
             plc.set_speed(2)    # which it publishes into the void, before it loses the PLC too
-            plc.reader(1), plc.reader(1)
-            plc.is_cut = lambda node, request: node == old
+            for _ in range(8):    # more than the second in which it notices the cut
+                plc.reader(1)
+            plc.is_cut = disconnect_old_owner
         eventually(lambda: plc.readers(1)[-1] != old)
         assert watcher.until("plant/d1/speed", gap=True)["quality"] == "good"
         plc.set_speed(3)
