@@ -287,7 +287,7 @@ static void run_banned_add(const struct ctl_request *r, struct ctl_reply *reply)
     now_s = (json_int_t)(clock_unix_ms() / 1000);
     if (for_s > 0)
         (void)json_object_update_new(ban, json_pack("{s:I, s:I}", "at", now_s, "until", now_s + (json_int_t)for_s));
-    if (!*end && end != seconds)
+    if (!*end && end != seconds && !strchr(seconds, '-'))
         status = ctl_rest_status(r, &answer, "POST", json_incref(ban), "/banned");
     if (status == 200)
         buffer_printf(&reply->text, "ok\n");

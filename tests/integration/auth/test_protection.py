@@ -89,6 +89,7 @@ def test_a_ban_holds_for_whom_it_names():
         assert "No bans." in ok(b, "banned", "list")
         refused(b, "banned", "add", "peerhost", "nowhere")
         refused(b, "banned", "add", "clientid_re", "(")
+        refused(b, "banned", "add", "clientid", "late", "-5")
         refused(b, "banned", "delete", "clientid", "bad")
         for seconds in (1, 4, 16):    # a busy machine may be later than the end of a short ban
             ok(b, "banned", "add", "clientid", "short", str(seconds))
