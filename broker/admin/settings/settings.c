@@ -779,6 +779,28 @@ static void keep_unshown(json_t *out, const json_t *sent, const json_t *shown, c
     }
 }
 
+static bool is_edited(const json_t *sent, const json_t *shown, const char *key)
+{
+    return json_object_get(sent, key) && !json_equal(json_object_get(sent, key), json_object_get(shown, key));
+}
+
+/* On a listener without a login, each half of the certificate check implies the other. So both are stored with an edit that
+ * would end this. */
+static void keep_certificate_check(json_t *out, const json_t *sent, const json_t *shown)
+{
+    const json_t *tls = json_object_get(shown, "ssl_options");
+    bool          ends_implication = is_edited(sent, shown, "enable_authn") ||
+                            is_edited(json_object_get(sent, "ssl_options"), tls, "fail_if_no_peer_cert");
+    json_t *check;
+
+    if (!ends_implication || !json_is_false(json_object_get(shown, "enable_authn")) ||
+        strcmp(json_text_at(tls, "verify"), "verify_peer") != 0)
+        return;
+    check = json_pack("{s:s, s:O}", "verify", "verify_peer", "fail_if_no_peer_cert", json_object_get(tls, "fail_if_no_peer_cert"));
+    (void)json_object_update(check, json_object_get(out, "ssl_options"));
+    (void)json_object_set_new(out, "ssl_options", check);
+}
+
 json_t *settings_less_unchanged(const json_t *sent, const json_t *shown, const json_t *kept)
 {
     json_t     *out = json_object(), *v;
@@ -795,6 +817,7 @@ json_t *settings_less_unchanged(const json_t *sent, const json_t *shown, const j
             (void)json_object_set(out, key, has);
     }
     keep_unshown(out, sent, shown, kept);
+    keep_certificate_check(out, sent, shown);
     return out;
 }
 

@@ -38,6 +38,28 @@ static bool loses_its_default(const struct place *at, const char *key)
     return strcmp(key, "check_crl_files") == 0 && !is_unedited(at, "enable_crl_check");
 }
 
+static bool has_text(const struct conf_value *object, const char *key, const char *wanted)
+{
+    const char *text = conf_member_text(object, key);
+
+    return text && strcmp(text, wanted) == 0;
+}
+
+/* On a listener without a login, each half of the certificate check implies the other. So both are stored with an edit that
+ * would end this. */
+static struct conf_value *keep_certificate_check(struct conf_arena *a, const struct place *at, struct conf_value *edits)
+{
+    const struct place tls = { .sent = conf_member(at->sent, "ssl_options"), .shown = conf_member(at->shown, "ssl_options") };
+    bool               ends_implication = !is_unedited(at, "enable_authn") || !is_unedited(&tls, "fail_if_no_peer_cert");
+    struct conf_value *check;
+
+    if (!at->is_written_back || !ends_implication || !has_text(at->shown, "enable_authn", "false") ||
+        !has_text(tls.shown, "verify", "verify_peer"))
+        return edits;
+    check = conf_only(a, tls.sent, "verify fail_if_no_peer_cert");
+    return conf_with(a, edits, "ssl_options", conf_value_merge(a, conf_member(edits, "ssl_options"), check));
+}
+
 static struct conf_value *keep_edits(struct conf_arena *a, struct place at)
 {
     struct conf_value *result;
@@ -60,7 +82,7 @@ static struct conf_value *keep_edits(struct conf_arena *a, struct place at)
         if (!conf_member(at.sent, at.stored->keys[i]))
             conf_value_put(a, result, view_of(at.stored->keys[i]), at.stored->items[i]);
     }
-    return result;
+    return keep_certificate_check(a, &at, result);
 }
 
 struct conf_value *conf_without_written_back(struct hocon *h, struct conf_value *request, struct conf_value *stored,

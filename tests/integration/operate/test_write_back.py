@@ -5,7 +5,7 @@ import re
 import pytest
 
 from support.nodes.api import Api
-from support.nodes.broker import Broker
+from support.nodes.broker import Broker, certificates
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok
 from support.nodes.login import code, may_publish
@@ -127,6 +127,35 @@ def test_an_edited_text_stores_only_the_edit(mode):
         assert api.put("/configs", text, mode=mode, ignore_readonly="true").status == 200
         assert stored(b, api) == {".mqtt.max_inflight = 9"}
         assert api.get("/configs/global_zone").json["mqtt"]["max_inflight"] == 9
+
+
+def edit_listener(api, route, key, value):
+    """Changes one boolean of the listener ssl:x, in what the route has shown."""
+    if route == "text":
+        text, count = re.subn(rf"(?s)(\bx \{{.*?\b{key} = )\w+", rf"\g<1>{json.dumps(value)}", api.get("/configs", key="listeners").text, count=1)
+        assert count == 1
+        return api.put("/configs", text, mode="merge")
+    listener = api.get("/listeners/ssl:x").json if route == "whole" else {"ssl_options": {}}
+    (listener if key == "enable_authn" else listener["ssl_options"])[key] = value
+    return api.put("/listeners/ssl:x", listener)
+
+
+@pytest.mark.parametrize("route", ["whole", "partial", "text"])
+def test_an_edit_keeps_the_implied_half_of_a_certificate_check(route):
+    certs = certificates()
+    files = {"cacertfile": str(certs.ca), "certfile": str(certs.server_cert), "keyfile": str(certs.server_key)}
+    cases = [({"verify": "verify_peer"}, "enable_authn", True, True), ({"fail_if_no_peer_cert": True}, "enable_authn", True, True),
+             ({"fail_if_no_peer_cert": True}, "fail_if_no_peer_cert", False, False)]
+    with Broker(SECURE) as b:
+        api = Api(b).login(password="first-Hour-1")
+        for written, key, value, is_required in cases:
+            listener = {"id": "ssl:x", "bind": "127.0.0.1:0", "enable_authn": False, "ssl_options": files | written}
+            assert api.post("/listeners", listener).status == 200
+            assert edit_listener(api, route, key, value).status == 200
+            now = api.get("/listeners/ssl:x").json
+            assert (now | now["ssl_options"])[key] == value
+            assert (now["ssl_options"]["verify"], now["ssl_options"]["fail_if_no_peer_cert"]) == ("verify_peer", is_required), written
+            assert api.delete("/listeners/ssl:x").status == 204
 
 
 def test_an_edited_answer_neither_copies_nor_revives_the_rule_file():
