@@ -20,7 +20,7 @@ from support.nodes.ctl import ok, run
 from support.nodes.devices import driver_pids
 from support.nodes.edge import NanomqFile
 from support.nodes.federation_peers import client, linking
-from support.opcua.plc import Plc, require_driver
+from support.opcua.plc import Plc, address, require_driver
 from support.opcua.station import Station
 from support.servers.authority import Authority
 from support.servers.modbus import Relay, Request
@@ -100,6 +100,11 @@ def test_opc_ua_gives_one_record_for_each_part(gateway: Station) -> None:
         for handshake in ("counter", "level", "self", "reset"):
             with OpcUaStation(handshake, server, handshake) as plc:
                 assert_one_record_for_each_part(gateway, plc)
+        server.add("Curve.force", "Float", [1.5, 2.5])
+        curve = f"tags.force.address = {json.dumps(address('Curve.force'))}, tags.whole.address = {json.dumps(address('Curve'))}"
+        with OpcUaStation("counter", server) as plc, reading(gateway, plc, f"{curve}, records.part.tags = [force, whole]") as device:
+            plc.make(1)
+            assert device.until("part")["values"] == {"force": [1.5, 2.5], "whole": {"force": [1.5, 2.5]}}
 
 
 def test_a_bad_value_marks_the_record_and_the_line_goes_on(gateway: Station) -> None:
