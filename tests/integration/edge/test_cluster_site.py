@@ -51,15 +51,22 @@ def test_one_join_enrols_all_nodes_and_the_link_survives_a_renewal_and_the_loss_
         first_key = fleet.site("basel")["key"]
         ok(fleet.cloud, "sites", "renew", "basel")
         eventually(lambda: fleet.site("basel")["key"] != first_key)
-        lost = link_node(plant.nodes)
+        lost, refusals = link_node(plant.nodes), fleet.site("basel")["duplicates_refused"]
         fleet.line.freeze()
         publish_all(lost, "plant/basel/oven", range(3, 20))
         lost.stand_still()
         fleet.line.thaw()
         publish_all(next(node for node in plant.nodes if node is not lost), "plant/basel/oven", [20])
         take(reader, range(3, 21))
-        assert fleet.site("basel")["duplicates_refused"] == 0    # it has not waited for the old connection's timeout
+        assert fleet.site("basel")["duplicates_refused"] == refusals    # it has not waited for the old connection's timeout
         lost.kill9()
+
+        successor = link_node(plant.nodes)
+        follower = next(node for node in plant.nodes if node not in (lost, successor))
+        join(follower, fleet.invite("basel", "--replace")).check_returncode()
+        publish_all(follower, "plant/basel/oven", [21])
+        take(reader, [21])
+        fleet.await_connected("basel")
 
         for_site = ask(fleet.cloud, "rollouts", "start", fleet.sign("bundle", "{}", "--site", "basel"))
         assert for_site.returncode != 0 and "site basel is a cluster" in for_site.stdout + for_site.stderr
