@@ -60,17 +60,26 @@ bool entity_tag_is_required(const struct call *c)
     return http_header_get(&c->request->head, "if-match").p != NULL;
 }
 
+/* Of the request's path, without its query and headers. False: there is no such resource. */
+static bool read_current_tag(struct call *c, struct entity_tag *tag)
+{
+    char         *path = mem_strndup(view_skip(c->request->head.path, strlen("/api/v5")));
+    struct buffer body = { 0 };
+    bool          exists = admin_request(c->admin, "GET", path, NULL, &body) == 200;
+
+    *tag = tag_of(buffer_view(&body));
+    buffer_fini(&body);
+    free(path);
+    return exists;
+}
+
 /* A proxy that compresses puts W/ before the tag, so the header only has to contain it. */
 bool entity_tag_check(struct call *c)
 {
     struct view       if_match = http_header_get(&c->request->head, "if-match");
-    char             *path = mem_strndup(view_skip(c->request->head.path, strlen("/api/v5")));
-    struct buffer     body = { 0 };
-    bool              exists = admin_request(c->admin, "GET", path, NULL, &body) == 200;
-    struct entity_tag tag = tag_of(buffer_view(&body));
+    struct entity_tag tag;
+    bool              exists = read_current_tag(c, &tag);
 
-    buffer_fini(&body);
-    free(path);
     if (exists && (view_eq_str(if_match, "*") || memmem(if_match.p, if_match.len, tag.text, strlen(tag.text))))
         return true;
     refuse(c);
@@ -117,17 +126,27 @@ static void run_conditional_change(struct call *c, route_fn *handler)
     buffer_fini(&key);
 }
 
+/* /configs shows one section, or JSON, on request. Its tag is still that of the whole, and is read first so that it is not newer
+ * than the answer. */
+static void run_read(struct call *c, route_fn *handler)
+{
+    struct entity_tag of_whole;
+    bool              has_views = strcmp(c->route->path, "/configs") == 0 && read_current_tag(c, &of_whole);
+
+    handler(c);
+    if (c->response->status == 200 && !c->response->stream && can_be_replaced(c->route))
+        http_response_header(c->response, "ETag",
+                             (has_views ? of_whole : tag_of(buffer_view(&c->response->body))).text);
+}
+
 void entity_tag_run(struct call *c, route_fn *handler)
 {
     bool is_read = c->route->method == HTTP_GET;
 
-    if (c->request->inner || c->request->relayed || (!is_read && !entity_tag_is_required(c))) {
+    if (c->request->inner || c->request->relayed || (!is_read && !entity_tag_is_required(c)))
         handler(c);
-    } else if (is_read) {
-        handler(c);
-        if (c->response->status == 200 && !c->response->stream && can_be_replaced(c->route))
-            http_response_header(c->response, "ETag", tag_of(buffer_view(&c->response->body)).text);
-    } else {
+    else if (is_read)
+        run_read(c, handler);
+    else
         run_conditional_change(c, handler);
-    }
 }

@@ -178,6 +178,15 @@ def test_if_match_refuses_a_change_of_what_the_caller_has_not_read():
         assert api.request("PUT", "/rules/r", {"sql": "SELECT * FROM t"}, condition).status == 412
 
 
+def test_the_tag_of_any_view_of_the_settings_guards_their_change():
+    with Broker(CONF) as b:
+        api = admin(b)
+        for n, (path, accept) in enumerate((("/configs?key=mqtt", "text/plain"), ("/configs", "application/json"), ("/configs", "text/plain"))):
+            condition = {"If-Match": api.request("GET", path, headers={"Accept": accept}).headers["ETag"]}
+            assert api.request("PUT", "/configs", f"mqtt.max_inflight = {n + 1}", condition).status == 200, path
+            assert api.request("PUT", "/configs", "mqtt.max_inflight = 9", condition).status == 412
+
+
 def test_a_dry_run_names_the_consequences_and_changes_nothing():
     with Broker(CONF + "log.audit.enable = true") as b:
         api = admin(b)
