@@ -43,7 +43,6 @@ static void read_state(struct view payload, struct host_state *host)
 
 struct local_messages {
     struct cursor messages;
-    uint8_t       qos;
     char         *error;
 };
 
@@ -52,7 +51,7 @@ static void publish_on_worker(UNUSED struct worker *w, void *messages)
     struct local_messages *l = messages;
 
     while (cursor_left(&l->messages) > 0 && !*l->error) {
-        struct device_message m = { .topic = read_le_view(&l->messages, 2), .qos = l->qos };
+        struct device_message m = { .topic = read_le_view(&l->messages, 2) };
 
         m.payload = read_le_view(&l->messages, 4);
         if (!service_publish(&m, VIEW_NONE))
@@ -61,6 +60,7 @@ static void publish_on_worker(UNUSED struct worker *w, void *messages)
     }
 }
 
+/* At QoS 0 like the births, which would overtake a death that goes through the log. Only a will must have QoS 1. */
 void edge_server_publish_local_death(const struct connector_place *p, struct view death)
 {
     struct buffer topic = { 0 }, message = { 0 };
@@ -69,7 +69,7 @@ void edge_server_publish_local_death(const struct connector_place *p, struct vie
     edge_topic(p->conf, "NDEATH", NULL, &topic);
     put_le_view(&message, buffer_view(&topic), 2);
     put_le_view(&message, death, 4);
-    reporter_call_and_wait(publish_on_worker, &(struct local_messages){ cursor_of(buffer_view(&message)), 1, error });
+    reporter_call_and_wait(publish_on_worker, &(struct local_messages){ cursor_of(buffer_view(&message)), error });
     buffer_fini(&topic);
     buffer_fini(&message);
 }
@@ -314,6 +314,6 @@ bool edge_server_publish(struct edge_server *s, struct view messages, char *erro
     *error = '\0';
     if (s->link)
         return publish_on_link(s, cursor_of(messages), error);
-    reporter_call_and_wait(publish_on_worker, &(struct local_messages){ cursor_of(messages), 0, error });
+    reporter_call_and_wait(publish_on_worker, &(struct local_messages){ cursor_of(messages), error });
     return !*error;
 }

@@ -172,6 +172,9 @@ static bool serve_session(struct edge_session *s)
     s->term = term;
     if (term == 0)
         return stand_by(s);
+    /* A node that has just returned may lack the last bdSeq. */
+    if (is_takeover && service_is_clustered() && !is_stored(s, tables_barrier_wait(service.broker->state->tables)))
+        return false;
     if ((s->state == SESSION_STANDBY && !begin_session(s, is_takeover)) ||
         !edge_server_poll(s->server, &is_subscribed, &s->host, s->error))
         return false;

@@ -250,6 +250,7 @@ def test_through_a_connector(port, version):
             assert bd_seq == 2 and host.history()[-2:] == [1, 2]
             broker.kill9()
             host.until("NDEATH", bdSeq=2)    # the will
+            assert host.seen[-1]["qos"] == 1
             broker.start()
             host.until("NBIRTH", bdSeq=3)
             broker.stop()
@@ -266,8 +267,8 @@ def test_it_follows_the_primary_host_to_the_next_server(port):
         there.until("DBIRTH", speed=7)
 
 
-@pytest.mark.parametrize("has_connector", [False, True])
-def test_a_cluster_is_one_edge_node_through_a_failover(port, has_connector):
+@pytest.mark.parametrize("has_connector, hangs", [(False, False), (False, True), (True, False)])
+def test_a_cluster_is_one_edge_node_through_a_failover(port, has_connector, hangs):
     with contextlib.ExitStack() as stack:
         upstream = stack.enter_context(Upstream()) if has_connector else None
         own = connector(upstream) + edge_node("primary_host = scada, connector = hq") if upstream else edge_node("primary_host = scada")
@@ -297,7 +298,7 @@ def test_a_cluster_is_one_edge_node_through_a_failover(port, has_connector):
         host = next(host for node, host in hosts.items() if node is not failing)
         others = {f"n{i + 1}" for i, node in enumerate(nodes) if node is not failing}
 
-        failing.kill9()
+        failing.stand_still() if hangs else failing.kill9()
         mbpoll(port, 0, write=[8])
         host.until("NDEATH", bdSeq=bd_seq)
         assert host.until("NBIRTH")["bdSeq"]["value"] > bd_seq
@@ -306,7 +307,7 @@ def test_a_cluster_is_one_edge_node_through_a_failover(port, has_connector):
         await_speed(host, others | {"press"}, 9)
 
         name = f"n{nodes.index(failing) + 1}"
-        failing.start()
+        failing.go_on() if hangs else failing.start()
         await_speed(host, {name}, 9)
         failing.kill9()
         while (message := host.next())["verb"] != "NDEATH" and (message["verb"], message.get("device")) != ("DDEATH", name):

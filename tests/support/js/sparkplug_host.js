@@ -10,6 +10,7 @@ const [port, username, password] = process.argv.slice(2)
 const client = mqtt.connect(`mqtt://127.0.0.1:${port}`, { username, password, protocolVersion: 5, reconnectPeriod: 100 })
 const devices = new Map()    // those that are born: their metrics by alias
 let bdSeq = null             // null: the edge node is dead
+let deadBdSeq = null
 let seq
 
 // A Long becomes a number, or its digits if that would round it.
@@ -28,11 +29,12 @@ function followNode(verb, payload, expect) {
     expect(rebirth.value === false && rebirth.alias === undefined, 'Rebirth is false, and has no alias')
     expect(bdSeq === null || bdSeq === plain(own.bdSeq.value), 'a new session follows a death')
     bdSeq = plain(own.bdSeq.value)
+    expect(bdSeq !== deadBdSeq, 'a new session has a new bdSeq')
     seq = 0
     devices.clear()
   } else {
     expect(payload.seq === undefined && payload.metrics.length === 1, 'NDEATH has only bdSeq')
-    if (bdSeq === plain(own.bdSeq.value)) bdSeq = null
+    if (bdSeq === plain(own.bdSeq.value)) [deadBdSeq, bdSeq] = [bdSeq, null]
   }
 }
 
@@ -69,7 +71,7 @@ client.on('message', (topic, bytes, packet) => {
 
   if (device) followDevice(verb, device, metrics, expect)
   else followNode(verb, payload, expect)
-  expect(!packet.retain && packet.qos === (verb === 'NDEATH' ? 1 : 0), 'QoS and retain')
+  expect(!packet.retain && (packet.qos === 0 || verb === 'NDEATH'), 'QoS and retain')
   if (verb !== 'NDEATH') {
     expect(plain(payload.seq) === seq, `seq is ${seq}`)
     expect([payload, ...metrics].every((part) => part.timestamp !== undefined), 'all has a timestamp')
@@ -79,6 +81,7 @@ client.on('message', (topic, bytes, packet) => {
     verb,
     device,
     faults,
+    qos: packet.qos,
     metrics: metrics.map((metric) => ({
       name: metric.name,
       alias: plain(metric.alias),
