@@ -55,9 +55,10 @@ static void refuse(struct call *c)
                 "This was changed or deleted after you read it, so nothing was saved. Read it again.");
 }
 
+/* A condition takes a lock and writes to the log, which a caller without a login must not cause. */
 bool entity_tag_is_required(const struct call *c)
 {
-    return http_header_get(&c->request->head, "if-match").p != NULL;
+    return c->route->access != ANYONE && http_header_get(&c->request->head, "if-match").p != NULL;
 }
 
 /* Of the request's path, without its query and headers. False: there is no such resource. */

@@ -178,6 +178,11 @@ def test_if_match_refuses_a_change_of_what_the_caller_has_not_read():
         assert api.request("PUT", "/rules/r", {"sql": "SELECT * FROM t"}, condition).status == 412
 
 
+def test_a_login_ignores_if_match():
+    with Broker(CONF) as b:
+        assert Api(b).request("POST", "/login", {"username": "admin", "password": PASSWORD}, {"If-Match": '"0"'}).status == 200
+
+
 def test_the_tag_of_any_view_of_the_settings_guards_their_change():
     with Broker(CONF) as b:
         api = admin(b)
