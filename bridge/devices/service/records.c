@@ -359,7 +359,8 @@ static void after_store(struct record *r)
     if (!r->settings->acknowledge)
         succeed(r);
     else if (!r->is_stored)
-        fail(r, "no regular stream or queue, durable session, link or action stores its topic");
+        fail(r, "no regular stream or queue, durable session or link stores its topic, and no action has taken it "
+                "from a rule; check the rule's WHERE, its failures and its actions");
     else if (r->has_news && clock_monotonic_ms() - r->step_ms > SLOW_STORE_MS)
         after_rest(r);
     else

@@ -180,14 +180,18 @@ def test_nothing_is_acknowledged_while_the_disk_hangs(tmp_path: Path) -> None:
 
 
 def test_a_part_waits_until_something_stores_its_record() -> None:
-    """A connected subscriber does not, and neither does the input of a window or a last-value stream."""
+    """A connected subscriber does not, and neither does the input of a window, a last-value stream or a rule that leaves it out."""
     window = """rule_engine.rules.count { sql = "SELECT count(*) AS n FROM 'plant/#' GROUP BY TumblingWindow(hour, 1)", actions = [{ function = console }] }"""
-    with ModbusStation() as plc, Broker(STREAMS + window + "\n" + plc.device("press", "plant/press", PATIENT)) as broker, \
+    rejects = f"""connectors.http.mes.url = "http://127.0.0.1:1"
+        actions.http.mes {{ connector = mes, parameters {{ path = "/rejects", method = post }} }}
+        rule_engine.rules.rejects {{ sql = "SELECT payload FROM '{TOPIC}' WHERE payload.quality = 'bad'", actions = ["http:mes"] }}"""
+    with ModbusStation() as plc, Broker("\n".join((STREAMS, window, rejects, plc.device("press", "plant/press", PATIENT)))) as broker, \
             client(broker, "live", TOPIC) as live:
         ok(broker, "streams", "create", "latest", "plant/#", '{"is_lastvalue": true, "key_expression": "message.topic"}')
         plc.make(1)
         first, second = (json.loads(live.message().payload) for _ in range(2))
-        assert f"{TOPIC}: no regular stream or queue, durable session, link or action" in eventually(lambda: alarm_of(broker))
+        alarm = eventually(lambda: alarm_of(broker))
+        assert f"{TOPIC}: no regular stream or queue, durable session or link" in alarm and "check the rule's WHERE" in alarm
         assert plc.writes("count_ack") == []
         ok(broker, "streams", "create", "parts", "plant/+/records/#")
         await_parts(plc, 1)
