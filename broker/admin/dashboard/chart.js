@@ -8,7 +8,7 @@ const TICK_WIDTH = 85;
 
 let loading;
 
-const exact = (n) => n.toLocaleString("en", Math.abs(n) < 1 ? { maximumSignificantDigits: 3 } : { maximumFractionDigits: 2 });
+const rounded = (n) => n.toLocaleString("en", Math.abs(n) < 1 ? { maximumSignificantDigits: 3 } : { maximumFractionDigits: 2 });
 const colour = (name) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 
 // Chart.js has a time scale only with a date library, so round local times are put on a linear one.
@@ -40,8 +40,8 @@ function valueAxis(fromZero) {
 
 // names: one or two series. element.show(points, spanMs, note) draws points, each [time in ms, value, ...], on an axis that ends
 // with the newest. The line is interrupted at a point whose value is unknown (NaN). The note follows the peak.
-// With byPosition, points have their position in a list instead of a time.
-export function chart(title, names, unit = "", { fromZero = true, byPosition = false } = {}) {
+// With byPosition, points have their position in a list instead of a time. format() gives the text of a value.
+export function chart(title, names, unit = "", { fromZero = true, byPosition = false, format = rounded } = {}) {
     let points = [];
     let afterGap = new Set();
     let spanMs = 60000;
@@ -62,8 +62,8 @@ export function chart(title, names, unit = "", { fromZero = true, byPosition = f
         const values = points.flatMap((point) => point.slice(1));
         const to = points.at(-1)?.[0] ?? Date.now();
 
-        latest.forEach((label, i) => { label.textContent = points.length ? exact(points.at(-1)[i + 1]) : "–"; });
-        peak.textContent = `peak ${exact(values.reduce((a, b) => Math.max(a, b), values[0] ?? 0))} ${peakNote}`.trim();
+        latest.forEach((label, i) => { label.textContent = points.length ? format(points.at(-1)[i + 1]) : "–"; });
+        peak.textContent = `peak ${format(values.reduce((a, b) => Math.max(a, b), values[0] ?? 0))} ${peakNote}`.trim();
         if (plot) {
             plot.setActiveElements([]);
             plot.data.datasets.forEach((series, i) => Object.assign(series, {
@@ -86,7 +86,7 @@ export function chart(title, names, unit = "", { fromZero = true, byPosition = f
         plot?.render();
         if (!point) return;
         tooltip.classList.toggle("left", points.at(-1)[0] - point[0] < spanMs / 2);
-        tooltip.replaceChildren(byPosition ? `Position ${point[0]}` : new Date(point[0]).toLocaleString(), ...names.map((name, i) => h("div", {}, `${name}: ${exact(point[i + 1])} ${unit}`)));
+        tooltip.replaceChildren(byPosition ? `Position ${point[0]}` : new Date(point[0]).toLocaleString(), ...names.map((name, i) => h("div", {}, `${name}: ${format(point[i + 1])} ${unit}`)));
     }
 
     // Chart.js keeps a chart until it is destroyed, so the plot lives as long as the element is in the page.

@@ -99,9 +99,14 @@ function plottableNames(messages) {
     return [...new Set([...namesWhere(isCurve), ...namesWhere(Number.isFinite)])].slice(0, COLUMNS_MAX);
 }
 
+// Measured values keep all their digits.
+const MEASURED = { fromZero: false, format: String };
+
 function curvePlot(m, name) {
     const list = m.fields.get(name);
-    const plot = chart(`${m.topic}, ${when(m.stored_at)}`, [name], "", { fromZero: false, byPosition: true });
+    const reasons = m.fields.get("payload.incomplete");
+    const title = [m.topic, m.key && `key ${m.key}`, when(m.stored_at), Array.isArray(reasons) && `incomplete: ${reasons.join(", ")}`];
+    const plot = chart(title.filter(Boolean).join(", "), [name], "", { ...MEASURED, byPosition: true });
 
     plot.show(Array.from(list, (value, i) => [i + 1, value]), Math.max(list.length - 1, 1));
     return plot;
@@ -109,7 +114,7 @@ function curvePlot(m, name) {
 
 function timePlot(messages, name) {
     const points = messages.filter((m) => m.fields.has(name)).map((m) => [m.ts / 1000, m.fields.get(name)]).sort(([a], [b]) => a - b);
-    const plot = chart("By the time of storing", [name], "", { fromZero: false });
+    const plot = chart("By the time of storing", [name], "", MEASURED);
 
     plot.show(points, Math.max(points.at(-1)[0] - points[0][0], 1));
     return plot;
@@ -155,6 +160,7 @@ export function messagesCard(path, name, query) {
     const reader = messageReader(path, query);
     let plotted;
 
+    // The newest curve is the default, because a rule sends a result again when it turns out to be incomplete.
     function draw(chosen) {
         const { messages, hasMore } = reader;
         const names = plottableNames(messages);
@@ -168,7 +174,7 @@ export function messagesCard(path, name, query) {
         results.replaceChildren(h("div", {},
             messages.length > 0 && h("div.bar", {}, plotted && field("Plot", select),
                 h("button", { type: "button", onclick: act(place, () => downloadCsv(path, name, query)) }, "Download CSV")),
-            plotted && (curves.size ? curvePlot(curves.has(chosen) ? chosen : [...curves][0], plotted) : timePlot(messages, plotted)),
+            plotted && (curves.size ? curvePlot(curves.has(chosen) ? chosen : [...curves].at(-1), plotted) : timePlot(messages, plotted)),
             hasMore && h("p", {}, `These are the first ${number(messages.length)} messages. `, h("button", { type: "button", onclick: act(place, readMore) }, "Load more")),
             messageTable(messages, "No messages.", ...(curves.size > 1 ? [["", plotButton]] : []))));
     }
