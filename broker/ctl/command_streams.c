@@ -163,18 +163,43 @@ static bool put_read_options(const struct ctl_request *r, struct buffer *query)
     return true;
 }
 
+static const char *next_cursor(const json_t *page)
+{
+    return json_string_value(json_object_get(json_object_get(page, "meta"), "cursor"));
+}
+
+/* A search gives empty pages while nothing matches. Their number is bounded, because the command occupies a handler. */
+static json_t *read_first_matches(const struct ctl_request *r, struct ctl_reply *reply, struct view options)
+{
+    enum { EMPTY_PAGES_MAX = 32 };
+    char   *name = ctl_escaped(r->args[0]);
+    json_t *page = NULL;
+
+    for (unsigned i = 0; i < EMPTY_PAGES_MAX; i++) {
+        json_t     *before = page;
+        const char *cursor = next_cursor(before); /* the first parameter of a name counts */
+
+        if (!ctl_rest(r, reply, &page, "GET", NULL, "/stream/%s/messages?whole_payloads=true%s%s%.*s", name,
+                      cursor ? "&cursor=" : "", cursor ? cursor : "", VIEW_ARG(options)))
+            page = NULL;
+        json_decref(before);
+        if (!next_cursor(page) || json_array_size(json_object_get(page, "data")) > 0)
+            break;
+    }
+    free(name);
+    return page;
+}
+
 void ctl_streams_read(const struct ctl_request *r, struct ctl_reply *reply)
 {
     struct buffer query = { 0 };
-    char         *name = ctl_escaped(r->args[0]);
     json_t       *answer;
 
     if (!put_read_options(r, &query)) {
         ctl_fail(reply,
                  "Error: the options are --topic, --key, --start, --end, --limit and --cursor, each with a value.");
-    } else if (ctl_rest(r, reply, &answer, "GET", NULL, "/stream/%s/messages?whole_payloads=true%.*s", name,
-                        VIEW_ARG(buffer_view(&query)))) {
-        const char *cursor = json_string_value(json_object_get(json_object_get(answer, "meta"), "cursor"));
+    } else if ((answer = read_first_matches(r, reply, buffer_view(&query)))) {
+        const char *cursor = next_cursor(answer);
 
         ctl_print_rows(r, reply, json_incref(answer), cursor ? "No messages so far." : "No messages.", put_message);
         if (cursor && !r->json)
@@ -182,7 +207,6 @@ void ctl_streams_read(const struct ctl_request *r, struct ctl_reply *reply)
         json_decref(answer);
     }
     buffer_fini(&query);
-    free(name);
 }
 
 void ctl_streams_replay(const struct ctl_request *r, struct ctl_reply *reply)

@@ -70,6 +70,8 @@ static bool is_done(struct call *c, enum status st)
         reply_error(c, 404, "NOT_FOUND", "Message %s not found", collection_kind_name(kind_of(c)));
     else if (st == ST_LIMIT)
         reply_error(c, 503, "SERVICE_UNAVAILABLE", "The disk is below its reserve");
+    else if (st != ST_OK && c->route->method == HTTP_GET)
+        reply_error(c, 503, "SERVICE_UNAVAILABLE", "A shard did not answer in time; this node may have no quorum");
     else if (st != ST_OK)
         reply_error(c, 503, "SERVICE_UNAVAILABLE", "A shard did not answer in time; a change may still take effect");
     return st == ST_OK;

@@ -3,6 +3,7 @@ import base64
 import csv
 import io
 import json
+import re
 import subprocess
 import time
 
@@ -101,6 +102,9 @@ def test_a_search_reads_only_its_range_and_a_long_one_continues_on_the_next_page
     sizes = [len(base64.b64decode(api.get("/stream/long/messages", key="other", limit=1, whole_payloads=whole).json["data"][0]["payload"]))
              for whole in ("false", "true")]
     assert sizes == [65536, 900_000]
+    assert ctl(broker, "streams", "read", "long", "--key", "last").stdout.split()[1:] == ["long/last", "2"]
+    second = api.get("/stream/long/messages", limit=1).json["meta"]["cursor"]
+    assert ctl(broker, "streams", "read", "long", "--key", "first", "--cursor", second).stdout == "No messages.\n"
 
 
 def test_a_wrong_query_names_its_parameter(broker):
@@ -137,16 +141,22 @@ def test_every_node_gives_all_acknowledged_messages_also_after_a_kill():
         nodes[0].kill9()
         send_numbers(nodes[1], "s", range(30, 60))
         assert numbers(apis[1:], "s", key="2", limit=2) == list(range(2, 60, 7))
+        nodes[1].kill9()
+        alone = apis[2].get("/stream/s/messages")
+        assert alone.status == 503 and "no quorum" in alone.json["message"], alone.text
 
 
 @pytest.mark.bulk
 def test_the_dashboard_plots_a_curve_and_downloads_it_with_text_as_text(broker):
     create(broker, "curves")
     part = {"torque": [1.5, None, -3], "peak": 3, "note": '=1+1,"x"', "<i>n</i>": 1, "id": 2 ** 63 + 1, "steps": [{"a": 7}], "pad": "p" * 70000}
-    send(broker, [("curves/4711", json.dumps(part)), ("curves/4712", '{"torque": [8, 9], "peak": 9}'), ("curves/text", b"\xff")])
+    send(broker, [("curves/4711", json.dumps(part)), ("curves/4712", '{"torque": [8, 9], "peak": 9}'),
+                  ("curves/4713", '{"torque": [12.0047, 12.0034], "incomplete": ["late"]}'), ("curves/text", b"\xff")])
     seen = json.loads(subprocess.check_output(["node", ROOT / "tests/support/js/dashboard_stream_query.js", f"http://127.0.0.1:{broker.api_port()}/"],
                                               stdin=subprocess.DEVNULL, timeout=500))
     rows = list(csv.DictReader(io.StringIO(seen.pop("csv").removeprefix("\ufeff"))))
+    assert re.fullmatch(r"curves/4713, key 4713, .*, incomplete: late", seen.pop("title"))
+    assert (seen.pop("newest"), seen.pop("legend")) == ([12.0047, 12.0034], "payload.torque 12.0034peak 12.0047")
     assert seen == {"errors": [], "chosen": [8, 9], "peaks": [3, 9], "curve": [1.5, -3], "dots": [2, 2], "rows": ["curves/4711"], "markup": 0,
                     "choices": ["payload.torque", "payload.steps.a", "payload.peak", "payload.<i>n</i>"]}
     assert [(r["key"], r["position"], r["payload.torque"], r["payload.steps.a"]) for r in rows] == [
