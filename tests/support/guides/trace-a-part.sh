@@ -6,6 +6,7 @@ start_broker
 #append mainspring.conf rule_engine.rules.hot
 echo "connectors.azure_data_lake.lake { $SIMULATOR }" >> mainspring.conf
 echo 'actions.azure_data_lake.parts.parameters.aggregation.max_records = 1' >> mainspring.conf    # in place of an hour's wait
+echo 'devices.press.tags.torque.heartbeat = 100ms' >> mainspring.conf    # a heartbeat is no sample of the curve
 sed -i "s/container = plant/container = $CONTAINER/; s/192.0.2.10:502/$PLC/" mainspring.conf
 #run mainspring ctl conf reload
 touch started    # the PLC waits for this
