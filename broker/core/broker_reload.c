@@ -15,6 +15,7 @@
 #include "broker/store/durable_store.h"
 #include "broker/store/node_state.h"
 #include "conf/settings/features/proxy_setting.h"
+#include "conf/settings/load.h"
 #include "conf/settings/walk.h"
 
 static void log_key(const char *key, const char *before, const char *after, enum conf_applies applies)
@@ -100,7 +101,8 @@ void broker_put_in_force(struct broker *b, struct conf *conf)
     for (unsigned i = 0; i < b->worker_count; i++)
         worker_call(b->workers[i], take_conf, conf_ref(conf));
     proxy_set_for_node(conf);
-    pending_restart_update(conf);
+    if (!conf_is_same_load(old, conf))    /* rules and actions apply at once */
+        pending_restart_update(conf);
     zone_limits_change(b->zone_limits, conf);
     hook_conf_changing(b);
     auth_reload(old, conf);

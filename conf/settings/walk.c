@@ -5,6 +5,7 @@
 
 #include "broker/lib/base/mem.h"
 #include "conf/settings/convert.h"
+#include "conf/settings/load.h"
 
 /* ---- the walk ---- */
 
@@ -17,6 +18,7 @@ struct walk {
 
     const struct conf_rule *rules;    /* of these, only [first_rule, end_rule) are visited; may be NULL */
     size_t                  first_rule, end_rule;
+    bool                    only_entries;    /* of the root, only the sections of rules and actions are visited */
 };
 
 static void walk_section(struct walk *w, const struct conf_schema *s, const char *base);
@@ -89,14 +91,20 @@ static void walk_elements(struct walk *w, const struct conf_row *row, const char
     }
 }
 
+static bool is_left_out(const struct walk *w, const struct conf_row *row)
+{
+    if (w->only_entries && buffer_len(&w->key) == 0)
+        return strcmp(row->name, "rule_engine") != 0 && strcmp(row->name, "actions") != 0;
+    return w->listener >= 0 && !conf_listener_has_row((enum conf_listener_type)w->listener, row);
+}
+
 static void walk_section(struct walk *w, const struct conf_schema *s, const char *base)
 {
     for (size_t i = 0; i < s->count && !w->stopped; i++) {
         const struct conf_row *row = &s->rows[i];
         size_t                 mark;
 
-        if (!conf_row_is_setting(row) ||
-            (w->listener >= 0 && !conf_listener_has_row((enum conf_listener_type)w->listener, row)))
+        if (!conf_row_is_setting(row) || is_left_out(w, row))
             continue;
         mark = enter(w, row->name);
         switch (row->kind) {
@@ -301,14 +309,15 @@ static struct same_rules count_same_rules(const struct conf *a, const struct con
     return same;
 }
 
-static void entries_of(const struct conf *c, struct same_rules same, struct entries *e)
+static void entries_of(const struct conf *c, struct same_rules same, bool only_entries, struct entries *e)
 {
     struct walk w = { .fn = collect,
                       .arg = e,
                       .listener = -1,
                       .rules = c->rule_engine.rules,
                       .first_rule = same.at_start,
-                      .end_rule = c->rule_engine.rules_count - same.at_end };
+                      .end_rule = c->rule_engine.rules_count - same.at_end,
+                      .only_entries = only_entries };
 
     *e = (struct entries){ 0 };
     walk_root(&w, c);
@@ -425,9 +434,10 @@ static size_t report_changes(const struct conf *before, const struct conf *after
     struct entries    old, new;
     struct change    *changes;
     size_t            count, reported = 0;
+    bool              only_entries = conf_is_same_load(before, after);
 
-    entries_of(before, same, &old);
-    entries_of(after, same, &new);
+    entries_of(before, same, only_entries, &old);
+    entries_of(after, same, only_entries, &new);
     changes = mem_alloc((old.count + new.count) * sizeof(*changes));
     count = collect_changes(&old, &new, changes);
     for (size_t i = 0; i < count; i++) {

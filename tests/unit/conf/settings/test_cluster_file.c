@@ -223,6 +223,9 @@ static void put_in_force(struct running *r)
     struct loaded l = load(&r->source);
 
     assert_non_null(l.conf);
+    if (r->in_force.next)    /* the short comparison finds what the full one does */
+        assert_int_equal(conf_diff(r->in_force.conf, r->in_force.next, NULL, NULL),
+                         conf_diff(r->in_force.conf, l.conf, NULL, NULL));
     conf_unref(r->in_force.conf);
     r->whole_loads += !r->in_force.next;
     r->in_force.conf = r->in_force.next ? r->in_force.next : conf_ref(l.conf);
