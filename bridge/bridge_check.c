@@ -210,7 +210,6 @@ void bridge_log_ignored_keys(struct conf *conf)
 
     conf_report_init(&report);
     bridge_find_invalid(conf, &report);
-    key_vault_check_settings(conf, &report);
     for (size_t i = 0; i < report.count; i++) {
         if (report.items[i].severity != CONF_INVALID && report.items[i].severity != CONF_ERROR) /* those raise alarms */
             log_warn(NULL, "setting_ignored key=%s file=%s line=%u reason=\"%s\"", report.items[i].key,
