@@ -55,10 +55,10 @@ SITE_NAME = "([^/A]|(A))+"
 BEHIND_LINKS = f"(federation_site_alarms/{SITE_NAME}/)*"
 # Critical alarms whose alerts do not fire while a cause is active. bridge/azure/incidents.c does the same for PagerDuty.
 NO_QUORUM, NO_QUORUM_OR_DISK = "cluster_no_quorum", "cluster_no_quorum|disk_reserve"
-CAUSES = {"action_stalled": NO_QUORUM,
+CAUSES = {"action_stalled": NO_QUORUM, "disk_dropping": "disk_reserve",
           **dict.fromkeys(("cluster_node_down", "action_queue_full", "federation_queue_full", "file_transfer_full", "action_dropping",
                            "federation_dropping", "cluster_tables_stale"), NO_QUORUM_OR_DISK)}
-OUTLAST_THEIR_CAUSE = {"action_dropping", "federation_dropping"}    # by five minutes
+OUTLAST_THEIR_CAUSE = {"action_dropping", "federation_dropping", "disk_dropping"}    # by up to five minutes
 FOLLOW_A_DEAD_TARGET = {"action", "action_stalled"}
 # The node knows which connector an action uses. A target that comes and goes may never page, so it excuses only two minutes.
 # After them, the target must have been down at every scrape of two minutes, which makes its own alert fire.

@@ -15,13 +15,13 @@
 
 /* Longer than the alarm of a cause needs to follow that of its consequence, and than most restarts of a node. */
 enum { WAIT_MS = 45000 };
-enum { DROPPING_MS = 5 * 60 * 1000 }; /* such an alarm stays so long after the last drop */
+enum { DROPPING_MS = 5 * 60 * 1000 }; /* such an alarm stays at most so long after the last drop */
 enum { ALARM_NAME_MAX = 700 };
 
 /* Several nodes raise these alarms for one fault. */
 static const char shared_kinds[] = "cluster_no_quorum cluster_node_down cluster_too_few_voters cluster_tables_stale "
                                    "disk_reserve messages_lost certificate_expiry connector action source "
-                                   "action_stalled action_queue_full action_dropping";
+                                   "action_stalled action_queue_full action_dropping disk_dropping";
 
 static const struct consequence {
     const char *kinds, *causes;
@@ -34,6 +34,7 @@ static const struct consequence {
     { "action_queue_full federation_queue_full file_transfer_full cluster_tables_stale",
       "cluster_no_quorum disk_reserve", WAIT_MS, WAIT_MS },
     { "action_dropping federation_dropping", "cluster_no_quorum disk_reserve", WAIT_MS, DROPPING_MS + WAIT_MS },
+    { "disk_dropping", "disk_reserve", WAIT_MS, DROPPING_MS + WAIT_MS },
     { "action", "", WAIT_MS, WAIT_MS }, /* only has_dead_target() explains it */
 };
 

@@ -320,7 +320,9 @@ tests:
       - { series: 'emqx_alarms_active{cluster="west", instance="a", name="disk_reserve"}', values: "1x5 0x20" }
       - { series: 'emqx_alarms_active{cluster="west", instance="b", name="action_queue_full"}', values: "1x26" }
       - { series: 'emqx_alarms_active{cluster="west", instance="b", name="action_dropping"}', values: "1x10 0x15" }
+      - { series: 'emqx_alarms_active{cluster="west", instance="a", name="disk_dropping"}', values: "1x6 0x19" }
       - { series: 'emqx_alarms_active{cluster="east", instance="c", name="action_dropping"}', values: "1x3 0x22" }
+      - { series: 'emqx_alarms_active{cluster="east", instance="c", name="disk_dropping"}', values: "1x3 0x22" }
       - { series: 'emqx_federation_site_alarm{site="basel", alarm="disk_reserve"}', values: "1x5 0x20" }
       - { series: 'emqx_federation_site_alarm{site="basel", alarm="federation_queue_full/cloud"}', values: "1x5 0x20" }
     promql_expr_test:
@@ -329,6 +331,7 @@ tests:
         exp_samples:
           - { labels: '{instance="a", kind="disk_reserve"}', value: 1 }
           - { labels: '{instance="c", kind="action_dropping"}', value: 1 }
+          - { labels: '{instance="c", kind="disk_dropping"}', value: 1 }
           - { labels: '{site="basel", kind="disk_reserve"}', value: 1 }
       - expr: count by (instance, site, kind) (max_over_time(ALERTS{alertstate="firing"}[13m]))
         eval_time: 20m

@@ -98,6 +98,8 @@ static void test_a_lasting_fault_is_one_incident(void **state)
         { { "cluster_no_quorum cluster_node_down/n2 action_queue_full/http:a", "", "*", true }, "/cluster_no_quorum" },
         { { "disk_reserve action_dropping/http:a messages_lost", "", "*", true }, "/disk_reserve /messages_lost" },
         { { "action_queue_full/http:a", "disk_reserve", "*", true }, "" },
+        { { "disk_reserve disk_dropping", "", "*", true }, "/disk_reserve" },
+        { { "disk_dropping", "", "*", true }, "/disk_dropping" },
         { { "cluster_node_unhealthy/n3 cluster_node_down/n3 cluster_too_few_voters", "", "*", true }, "/disk_reserve" },
         { { "connector:http:erp action:http:orders action_stalled/http:orders", "", "*", true }, "/connector:http:erp" },
         { { "action:http:orders action_stalled/http:orders", "", "*", true }, "/action:http:orders" },
