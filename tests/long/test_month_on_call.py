@@ -1,6 +1,10 @@
 """A month on call for three nodes and a gateway: untidy days page nobody, and each fault pages in time, once, and by name.
 
 Both shipped paths watch: the PagerDuty action of the manual, and Prometheus's rules with Alertmanager.
+
+Only the days pass in steps of the clocks, each followed by a wait until the plant has settled. The minutes around a fault pass in real time:
+alarms count ticks while elections and reconnections take real time, so ticks that a test drives would race with them. Each fault has its own
+plant, and the tests mostly sleep, so run them side by side.
 """
 import time
 from contextlib import contextmanager
@@ -14,7 +18,7 @@ from support.azure import node_host
 from support.azure.services import events_of, incidents_of, pagerduty_action
 from support.faults.volume import leave_free, small_volume
 from support.mqtt.mqtt_raw import Client
-from support.nodes.broker import let_run
+from support.nodes.broker import TIMER_SECONDS, let_run
 from support.nodes.cluster import Node
 from support.nodes.ctl import ok
 from support.nodes.data_path import action
@@ -23,6 +27,7 @@ from support.servers.targets import HttpSink
 from support.waiting import eventually
 
 PAGE_WITHIN_S = 120
+DAYS_TO_EXPIRE = 8    # an MQTT 3 session lasts seven
 # A step of a day can fall into a reconnection or a request. OnCall.pass_time() checks that these alarms end at once.
 CAUSED_BY_A_STEP = {"federation_site_down/basel", "federation_link_down/cloud", "action_stalled/pagerduty:oncall", "action_stalled/http:plant"}
 WIDE_ROLE = "{allow, all}.\n"
@@ -34,29 +39,18 @@ class OnCall:
         self.plant, self.pagerduty, self.volume, self.target = plant, pagerduty, volume, target
         self.scrapes, self.seconds, self.seen_events, self.excused_events = None, 0, 0, 0
 
-    def _second(self):
-        if sum(node.running for node in self.plant.nodes) > 1:
-            # A whole second would be an election timeout. Replication needs real time, and the steps must not outrun it.
-            voters = [node for node in self.plant.nodes if node.running and node not in self.plant.withdrawn]
-            for control in "jump-clock", "advance-clock":
-                eventually(lambda: all(self.plant.get("/cluster/quorum", node)["quorum"] for node in voters))
-                for node in voters:
-                    node.control("catch-up")
-                self.plant._move_clocks(0.5, control)
-        else:    # the control needs a quorum, so the timers run by themselves
-            self.plant._move_clocks(0.5, "jump-clock")
-            let_run([b for b in self.plant.brokers if b.running], 0.5)
+    def watch(self, seconds):
+        for _ in range(seconds // SCRAPE_S):
+            time.sleep(SCRAPE_S)
+            self.seconds += SCRAPE_S
+            self.scrapes.scrape(self.plant.nodes)
 
-    def watch(self, seconds, real_seconds=0):
-        """The first `real_seconds` pass without steps of the clocks."""
-        for second in range(seconds):
-            if second < real_seconds:
-                time.sleep(1)
-            else:
-                self._second()
-            self.seconds += 1
-            if self.seconds % SCRAPE_S == 0:
-                self.scrapes.scrape(self.plant.nodes)
+    def wait_for(self, check):
+        """Unlike Plant.wait_for(), it leaves the clocks alone."""
+        try:
+            eventually(check, seconds=180, pause=0.5)
+        except AssertionError as error:
+            raise AssertionError(f"day {self.plant.now_s // DAY}: {self.describe_alarms()}") from error
 
     def _sent_events(self):
         def is_sent(node):
@@ -65,7 +59,7 @@ class OnCall:
         eventually(lambda: all(is_sent(node) for node in self.plant.nodes if node.running))
         return events_of(self.pagerduty, "oncall")
 
-    def _critical_incidents(self):
+    def critical_incidents(self):
         """Those that the action has opened since the last episode. One that is opened again counts again."""
         opened, is_open = [], set()
         for number, event in enumerate(self._sent_events()):
@@ -90,20 +84,27 @@ class OnCall:
         self.scrapes.scrape(self.plant.nodes)
         yield
         self.watch(PAGE_WITHIN_S)
-        assert (self._critical_incidents(), self.scrapes.pages()) == self.expected, self.describe_alarms()
+        assert (self.critical_incidents(), self.scrapes.pages()) == self.expected, self.describe_alarms()
         eventually(lambda: not {f"plant/{name}" for name in incidents} & set(incidents_of(self.pagerduty, "oncall")))
         self.seen_events = len(self._sent_events())
 
-    def expect_pages(self, real_seconds=0):
+    def expect_pages(self):
         """The fault has just begun, and lasts."""
-        self.watch(PAGE_WITHIN_S, real_seconds)
-        assert self._critical_incidents() == self.expected[0], self.describe_alarms()
+        self.watch(PAGE_WITHIN_S)
+        assert self.critical_incidents() == self.expected[0], self.describe_alarms()
         assert len(self.scrapes.pages(self.seconds)) == len(self.expected[1]), self.describe_alarms()
 
+    def _has_settled(self):
+        plant = self.plant
+        return (all(plant.get("/cluster/quorum", node)["groups_with_too_few_voters"] == 0 for node in plant.nodes)
+                and plant.get("/federation/sites/basel").get("state") == "connected" and not plant.alarms() & CAUSED_BY_A_STEP
+                and not {f"plant/{name}" for name in CAUSED_BY_A_STEP} & set(incidents_of(self.pagerduty, "oncall")))
+
     def pass_time(self, seconds):
-        self.plant.pass_time(seconds)
-        self.plant.wait_for(lambda: not self.plant.alarms() & CAUSED_BY_A_STEP)
-        eventually(lambda: self.plant.tick() or not {f"plant/{name}" for name in CAUSED_BY_A_STEP} & set(incidents_of(self.pagerduty, "oncall")))
+        """The step times all links out."""
+        self.plant.jump(seconds)
+        let_run(self.plant.brokers, TIMER_SECONDS)
+        self.wait_for(self._has_settled)
         self.excused_events = len(self._sent_events())
 
     def pass_days(self, days):
@@ -174,7 +175,7 @@ def revoked_device(on_call):
         assert device.connect("press", clean=False, keepalive=0).code == 0 and device.subscribe("cmd/#", 1).codes == [1]
         plant.ca.revoke("press")
         plant.renew("crl")
-        plant.wait_for(lambda: not plant.get("/clients/press").get("connected"))
+        on_call.wait_for(lambda: not plant.get("/clients/press").get("connected"))
 
 
 def narrowed_role(on_call):
@@ -200,15 +201,29 @@ def rolling_restart(on_call):
         on_call.watch(SCRAPE_S)
 
 
-def ordinary_days(on_call, *events):
-    """What each event leaves behind has expired two days later."""
+def certificate_that_ends_soon(on_call):
+    plant = on_call.plant
+    plant.renew("office", plant.now_s + 2 * DAY)
+    on_call.wait_for(lambda: "certificate_expiry/ssl:plant" in plant.alarms())
+
+
+def ordinary_day(on_call, *events):
     with on_call.episode():
         for event in events:
             event(on_call)
         on_call.work()
-    on_call.pass_days(2)
-    with on_call.episode():
-        on_call.work()
+
+
+def test_an_untidy_month_pages_nobody(on_call):
+    plant = on_call.plant
+    ordinary_day(on_call, apps_that_never_return, revoked_device, narrowed_role, scaled_down_group, certificate_that_ends_soon)
+    plant.renew("office", 90 * DAY)
+    on_call.wait_for(lambda: "certificate_expiry/ssl:plant" not in plant.alarms())
+    while plant.now_s < 30 * DAY:
+        apps_that_never_return(on_call)
+        on_call.pass_days(DAYS_TO_EXPIRE)
+    assert "session_expired" in plant.alarms()
+    ordinary_day(on_call, rolling_restart)
 
 
 # ---- faults ----
@@ -230,36 +245,34 @@ def lost_majority(on_call):
 
 def full_disk(on_call):
     with on_call.episode(["disk_reserve"]):
-        neighbour = leave_free(on_call.volume, 48)
+        neighbour = leave_free(on_call.volume, 48)    # this also drops the old backlog of a forgotten session
         on_call.expect_pages()
-        on_call.plant.withdrawn.append(on_call.plant.nodes[2])
         leave_free(on_call.volume, 16)
-        on_call.plant.wait_for(lambda: "cluster_node_down/n3@127.0.0.1" in on_call.plant.alarms())
+        on_call.wait_for(lambda: "cluster_node_down/n3@127.0.0.1" in on_call.plant.alarms())
         on_call.watch(PAGE_WITHIN_S)
         neighbour.unlink()
-        on_call.plant.withdrawn.clear()
 
 
 def dead_target(on_call):
     with on_call.episode(["connector:http:plant"]):
         on_call.target.close()
         on_call.work()
-        on_call.expect_pages(real_seconds=30)    # a connector's thread sleeps in real time, so steps would outrun its health check
-        # The shard's leader counts the queue, and steps of the clock cause elections. So this wait takes none.
+        on_call.expect_pages()
         eventually(lambda: on_call.plant.get("/actions/http:plant/metrics")["metrics"]["queuing"] == 1)
         on_call.target.open()
 
 
 def expired_certificate(on_call):
     plant = on_call.plant
-    plant.renew("office", plant.now_s + 2 * DAY)
-    plant.wait_for(lambda: "certificate_expiry/ssl:plant" in plant.alarms())
-    with on_call.episode():    # a reminder pages nobody
-        on_call.work()
+    certificate_that_ends_soon(on_call)
     on_call.pass_time(2 * DAY)
     with on_call.episode(["certificate_expiry/ssl:plant/expired"], ["plant"]):
         on_call.expect_pages()
         plant.renew("office", plant.now_s + 90 * DAY)
+
+
+def expired_receivers(plant):
+    return {loss["receiver"] for row in plant.alarm_rows() if row["name"] == "session_expired" for loss in row["details"]["losses"]}
 
 
 def consumer_that_has_lost_messages(on_call):
@@ -267,7 +280,8 @@ def consumer_that_has_lost_messages(on_call):
     consumers = [Consumer(name, 4, "plant/#", plant.nodes[0]) for name in ("archive", "billing")]
     for consumer in consumers:
         leave_for_good(consumer)
-    ordinary_days(on_call)
+    on_call.pass_days(DAYS_TO_EXPIRE)
+    on_call.wait_for(lambda: {consumer.name for consumer in consumers} <= expired_receivers(plant))
     with on_call.episode(["messages_lost"] * 2):
         for count, consumer in enumerate(consumers, 1):
             consumer.connect()
@@ -278,12 +292,14 @@ def consumer_that_has_lost_messages(on_call):
         ok(plant.nodes[0], "alarms", "deactivate", "messages_lost")
 
 
-def test_a_month_on_call(on_call):
-    ordinary_days(on_call, apps_that_never_return, revoked_device, narrowed_role, scaled_down_group)
-    for fault in dead_node, lost_majority, full_disk, dead_target, expired_certificate, consumer_that_has_lost_messages:
-        fault(on_call)
-        on_call.work()    # the consumers also acknowledge what a crash has made come again
-        apps_that_never_return(on_call)
-        on_call.pass_days(4)
-    ordinary_days(on_call, rolling_restart)
-    assert on_call.plant.now_s >= 30 * DAY
+@pytest.mark.parametrize("fault", [dead_node, lost_majority, full_disk, dead_target, expired_certificate, consumer_that_has_lost_messages])
+def test_a_fault_pages_once_and_in_time(on_call, fault):
+    """What untidy days have left behind hides no fault, and a repaired fault does not page on later days."""
+    apps_that_never_return(on_call)
+    on_call.work()
+    on_call.pass_time(DAYS_TO_EXPIRE * DAY)
+    on_call.wait_for(lambda: expired_receivers(on_call.plant))
+    fault(on_call)
+    on_call.work()    # the consumers also acknowledge what a crash has made come again
+    on_call.pass_days(4)
+    ordinary_day(on_call)

@@ -75,7 +75,6 @@ class Plant(ExitStack):
             listeners.ssl.plant {{ bind = "127.0.0.1:0", ssl_options {{ {self._files("listener")}
                 verify = verify_peer, fail_if_no_peer_cert = true, enable_crl_check = true }} }}"""), make=make, timeout_scale=1)
         self.nodes, self.gateway = self.cluster.nodes, Edge(LOOPBACK)
-        self.withdrawn = []    # nodes that run, but take no part
         self.brokers = [*self.nodes, self.gateway]
         for b in self.brokers:
             b.env |= {"LD_PRELOAD": str(shim("library_time")), "CLOCK_ADVANCE_FILE": str(b.clock_file),
@@ -131,11 +130,11 @@ class Plant(ExitStack):
         steps = [(b, b._add_clock_offset(seconds)) for b in self.brokers]
         for b, ms in steps:
             if b.running:
-                b.control("jump-clock" if b in self.withdrawn else control, ms)
+                b.control(control, ms)
 
     def _await_links(self):
         """A step of the clocks times the nodes' links out. They need real time to reconnect, which the ticks must not outrun."""
-        if all(node.running and node not in self.withdrawn for node in self.nodes):
+        if all(node.running for node in self.nodes):
             eventually(lambda: all(self.get("/cluster/quorum", node)["groups_with_too_few_voters"] == 0 for node in self.nodes))
 
     def tick(self, count=1):
@@ -146,10 +145,14 @@ class Plant(ExitStack):
             if not self.gateway.has_test_controls:
                 let_run([b for b in self.brokers if b.running], 1)
 
-    def pass_time(self, seconds):
+    def jump(self, seconds):
+        """Moves the clocks, and runs no timer."""
         self.nodes[0].barrier()
         self.gateway.barrier()
         self._move_clocks(seconds, "jump-clock")
+
+    def pass_time(self, seconds):
+        self.jump(seconds)
         self.tick(SURVEY_TICKS // 3 + 1 if self.gateway.has_test_controls else SURVEY_TICKS)    # the control runs three ticks
 
     def wait_for(self, check):
