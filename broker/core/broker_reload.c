@@ -15,7 +15,6 @@
 #include "broker/store/durable_store.h"
 #include "broker/store/node_state.h"
 #include "conf/settings/features/proxy_setting.h"
-#include "conf/settings/load.h"
 #include "conf/settings/walk.h"
 
 static void log_key(const char *key, const char *before, const char *after, enum conf_applies applies)

@@ -23,6 +23,7 @@
 #include "conf/settings/secrets/secret_file.h"
 #include "conf/settings/secrets/secret_reference.h"
 #include "conf/settings/types/type.h"
+#include "conf/settings/walk.h"
 
 /* ---- folders ---- */
 

@@ -20,8 +20,6 @@ struct conf_entry_text {
  * report a problem of an entry or to free the memory of earlier changes. */
 struct conf *conf_with_entry_text(struct conf *conf, const struct conf_source *src,
                                   const struct conf_entry_text *entry);
-/* Whether only conf_with_entry_text() has made the two differ. */
-bool conf_is_same_load(const struct conf *a, const struct conf *b);
 
 /* Where cluster.hocon is, which may depend on what the main file says; NULL when it is not there. To be freed. */
 char *conf_find_cluster_file(const struct conf_source *src);

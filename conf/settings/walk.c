@@ -5,7 +5,6 @@
 
 #include "broker/lib/base/mem.h"
 #include "conf/settings/convert.h"
-#include "conf/settings/load.h"
 
 /* ---- the walk ---- */
 

@@ -13,6 +13,8 @@ void conf_walk(const struct conf *c, conf_walk_fn *fn, void *arg);
 typedef void conf_text_fn(void *arg, const char *key, const char *shown, const char *real);
 void conf_each_text(const struct conf *c, conf_text_fn *fn, void *arg);
 
+/* Whether both come from one loading of all files, so that they differ only in rules and actions. */
+bool conf_is_same_load(const struct conf *a, const struct conf *b);
 /* As conf_diff(), but the text of a large free-form setting, such as `actions`, is "{...}". */
 size_t conf_diff_brief(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg);
 /* The same without the rules, of which there may be thousands. */

@@ -10,6 +10,7 @@
 #include "conf/settings/load.h"
 #include "conf/settings/nanomq/nanomq.h"
 #include "conf/settings/nanomq/unread_keys.h"
+#include "conf/settings/walk.h"
 
 static struct conf_report known;
 

@@ -15,6 +15,7 @@
 #include "conf/settings/checks/unused_guards.h"
 #include "conf/settings/load.h"
 #include "conf/settings/output/hidden.h"
+#include "conf/settings/walk.h"
 
 #define INVALID_PREFIX "invalid_setting/"
 #define HIDDEN_PREFIX  "hidden_setting/"
