@@ -57,12 +57,21 @@ static bool disturbs(const struct record_settings *a, const struct record_settin
            (a->acknowledge_index == b->acknowledge_index || a->acknowledge_index == b->trigger_index);
 }
 
+/* Two such tags never differ, so no part would ever wait. */
+static bool is_alias(const struct tag *a, const struct tag *b)
+{
+    return a != b && strcmp(a->address, b->address) == 0 && a->table == b->table && a->bit == b->bit;
+}
+
 static void check_acknowledge(const struct record_reader *r, const struct record_settings *record)
 {
     const struct device_settings *s = r->device;
 
     if (!s->tags[record->acknowledge_index].writable)
         keys_report(r->keys, r->record, "acknowledge", "the tag %s lacks writable = true", record->acknowledge);
+    if (is_alias(&s->tags[record->acknowledge_index], &s->tags[record->trigger_index]))
+        keys_report(r->keys, r->record, "acknowledge", "the tag %s has the address of the trigger",
+                    record->acknowledge);
     if (record->acknowledge_index == record->trigger_index && record->edge == EDGE_CHANGE)
         keys_report(r->keys, r->record, "edge", "must be rising, because the acknowledgement resets the trigger");
     for (const struct record_settings *other = s->records; other < s->records + s->record_count; other++) {

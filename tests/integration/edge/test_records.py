@@ -321,11 +321,18 @@ def test_check_names_each_wrong_setting(tmp_path: Path) -> None:
         "k": ("trigger = t, tags = [t], ack = w", "k.ack: unknown key"),
         "l": ("trigger = t, tags = t", "l.tags: must be a list"),
         '"m/n"': ("trigger = t, tags = [t]", "m/n: a record's name"),
+        "o": ("trigger = t, tags = [t], acknowledge = alias", "o.acknowledge: the tag alias has the address of the trigger"),
+        "p": ("trigger = t, tags = [t], acknowledge = coil", None),
+        "q": ("trigger = bit0, tags = [t], acknowledge = bit1", None),
     }
     records = "\n".join(f"records.{name} {{ {keys} }}" for name, (keys, _) in cases.items())
     (tmp_path / "f").write_text(f"""devices.p {{ driver = modbus, topic = p, tcp = "127.0.0.1:1"
-            tags {{ t.address = 0, w {{ address = 1, writable = true }} }}\n{records} }}
+            tags {{ t.address = 0, w {{ address = 1, writable = true }}, alias {{ address = 0, writable = true }}
+                coil {{ table = coil, address = 0, writable = true }}, bit0 {{ address = 2, bit = 0 }}, bit1 {{ address = 2, bit = 1, writable = true }} }}\n{records} }}
+        devices.r {{ driver = modbus, topic = r, tcp = "127.0.0.1:1", tags.w {{ address = 1, writable = true }}
+            records.z {{ trigger = w, tags = [w], acknowledge = w }} }}
         devices.q {{ driver = thingspro, topic = q, source_topic = moxa, records.a {{ trigger = t, tags = [t] }} }}""")
     report = run("check", "-c", "f", cwd=tmp_path).stdout
     assert [message for _, message in cases.values() if message and f"devices.p.records.{message}" not in report] == []
-    assert "devices.q.records: unknown key" in report and "records.h" not in report and "names nobody" not in report
+    assert "devices.q.records: unknown key" in report and not any(f"records.{name}." in report for name in "hpq")
+    assert "devices.r." not in report    # an acknowledgement needs no writers
