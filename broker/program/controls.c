@@ -20,6 +20,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/program/logging.h"
+#include "conf/settings/features/managed.h"
 
 static enum status reload_node(struct broker *b, bool checks)
 {
@@ -38,23 +39,38 @@ enum status controls_reload(struct broker *b)
     return reload_node(b, true);
 }
 
-static void reload_for(struct broker *b, const char *author)
+void controls_reload_on_signal(struct broker *b)
 {
-    struct audit_author outer = audit_set_author((struct audit_author){ .from = author });
+    struct audit_author outer = audit_set_author((struct audit_author){ .from = "signal" });
 
     (void)controls_reload(b);
     (void)audit_set_author(outer);
 }
 
-void controls_reload_on_signal(struct broker *b)
+/* A node without the link would acknowledge messages that never reach the cloud, so a mistake in its files must not keep it out. */
+static void add_link_to_running_settings(struct broker *b)
 {
-    reload_for(b, "signal");
+    struct conf_report report;
+    struct conf       *conf;
+
+    conf_report_init(&report);
+    if (conf_load_link(&b->source, b->conf, &conf, &report) == ST_OK) {
+        broker_put_in_force(b, conf);
+        logging_configure(b->conf);
+    }
+    conf_report_fini(&report);
 }
 
 void controls_follow_enrolment(struct broker *b)
 {
-    if (fleet_follow_cluster(b))
-        reload_for(b, "cluster");
+    struct audit_author outer;
+
+    if (!fleet_follow_cluster(b))
+        return;
+    outer = audit_set_author((struct audit_author){ .from = "cluster" });
+    if (controls_reload(b) != ST_OK)
+        add_link_to_running_settings(b);
+    (void)audit_set_author(outer);
 }
 
 /* For a change that has passed the check already, and for the return to earlier settings. */

@@ -300,6 +300,22 @@ out:
     return st;
 }
 
+enum status conf_load_link(const struct conf_source *src, const struct conf *running, struct conf **out,
+                           struct conf_report *report)
+{
+    struct hocon       h;
+    struct conf_value *root;
+    struct conf       *c;
+
+    hocon_init(&h, report);
+    root = conf_managed_renew_link(&h, src, running->_tree);
+    c = root ? build(&h, src, root) : NULL;
+    if (c && report->errors == 0)
+        *out = keep_arena(c, &h.arena, NULL, 0);
+    hocon_fini(&h);
+    return c && report->errors == 0 ? ST_OK : ST_INVALID;
+}
+
 /* Judges by the file's name, or by a listener without a name, which only NanoMQ's format has. */
 static bool looks_like_nanomq_file(const char *file, const struct conf_report *report)
 {

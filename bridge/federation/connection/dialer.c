@@ -337,8 +337,10 @@ static const char *exchange(struct dialer *d, struct fed_uplink *u, struct fed_u
             return FED_UNSENT_REASON;
         if (d->dial != atomic_load(&d->wanted_dial))
             return "reconnecting with new settings";
+        if (atomic_load(&is_stopping))
+            return "the node stops";
         if (!may_connect(d))
-            return atomic_load(&is_stopping) ? "the node stops" : "another node takes the link over";
+            return disk_has_failed() ? "the disk has failed" : "this node no longer leads a majority of its cluster";
         if (rotate_certificates(d, next))
             return "reconnecting with new certificate files";
         if (!has_input && buffer_len(output) == 0)

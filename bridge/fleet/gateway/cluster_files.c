@@ -91,10 +91,12 @@ static void copy_files_to_rows(const char *data_dir)
         add_row(r, names[i], buffer_view(&content));
         buffer_fini(&content);
     }
-    if (!is_read)
+    if (!is_read) {
         tables_request_free(r);
-    else if (tables_commit_wait(shared.tables, r) == ST_OK)
+    } else if (tables_commit_wait(shared.tables, r) == ST_OK) {
         fleet_remove_file(data_dir, FLEET_JOINED_FILE);
+        shared.has_new_link = true; /* the reload of `join` may have failed */
+    }
 }
 
 bool fleet_store_on_all_nodes(const char *data_dir, const char *name, struct view content)

@@ -200,6 +200,29 @@ struct conf_value *conf_managed_add(struct hocon *h, const struct conf_source *s
     return managed ? conf_value_merge(&h->arena, managed, without_implied(&h->arena, src, local, managed)) : local;
 }
 
+static struct conf_value *copy_without_link(struct conf_arena *a, const struct conf_value *v)
+{
+    struct conf_value *copy = conf_value_new(a, v->type, conf_arena_text(a, view_of(v->file)), v->line);
+
+    if (v->text)
+        copy->text = conf_arena_text(a, view_of(v->text));
+    for (uint32_t i = 0; i < v->count; i++) {
+        const struct conf_value *item = v->items[i];
+
+        if (!conf_is_object(v))
+            conf_value_append(a, copy, copy_without_link(a, item));
+        else if (conf_is_object(item) || !strstr(item->file, "/" CONF_FLEET_FOLDER "/" CONF_LINK_FILE))
+            conf_value_put(a, copy, view_of(v->keys[i]), copy_without_link(a, item));
+    }
+    return copy;
+}
+
+struct conf_value *conf_managed_renew_link(struct hocon *h, const struct conf_source *src,
+                                           const struct conf_value *running)
+{
+    return conf_managed_add(h, src, copy_without_link(&h->arena, running));
+}
+
 /* A name in a map may contain dots. */
 static bool section_has_guard(const struct conf_schema *section, const char *key, const char **end)
 {

@@ -28,6 +28,12 @@ bool conf_managed_uses_trial(void);
 
 /* For conf_load(): `local` with the managed settings under it. NULL: see h's report. */
 MUST_USE struct conf_value *conf_managed_add(struct hocon *h, const struct conf_source *src, struct conf_value *local);
+/* The same for the tree of a snapshot, which has an earlier link.conf or none. The result does not point into `running`. */
+MUST_USE struct conf_value *conf_managed_renew_link(struct hocon *h, const struct conf_source *src,
+                                                    const struct conf_value *running);
+/* `running` with the present link.conf, although its other files can no longer be loaded. Otherwise as conf_load(). In conf.c. */
+MUST_USE enum status conf_load_link(const struct conf_source *src, const struct conf *running, struct conf **out,
+                                    struct conf_report *report);
 /* The keys of the bundle for which a local setting has another value: [{ key, where }]. */
 json_t *conf_managed_overridden(const struct conf_source *src);
 /* A guard is a setting whose row says "Controls access." Returns the length of the guard's key that `key` begins with, or 0. */

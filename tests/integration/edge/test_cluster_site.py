@@ -76,6 +76,28 @@ def test_one_join_enrols_all_nodes_and_the_link_survives_a_renewal_and_the_loss_
         fleet.await_stage(for_all, "bern", "done")
 
 
+def test_nodes_whose_files_have_a_mistake_get_the_link_and_keep_their_other_settings() -> None:
+    with Fleet(SMALL) as fleet, SplittableCluster(3, SMALL + "\nmqtt.max_inflight = 7", make=GatewayNode) as plant:
+        for node in plant.nodes:
+            node.write_conf(node.conf_file.read_text().replace("max_inflight = 7", "max_inflight = 8, devices.press.driver = mudbus"))
+        reader = mqtt(fleet.cloud.port(), "reader", "#")
+        for options, topic in ((), "plant/basel/oven"), (("--replace", "--up", "energy/basel/#"), "energy/basel/oven"):
+            join(plant.nodes[0], fleet.invite("basel", *options))
+            for number, node in enumerate(plant.nodes):
+                eventually(lambda node=node, topic=topic: topic.replace("oven", "#") in ok(node, "conf", "show", "federation"))
+                publish_all(node, topic, [number])
+            take(reader, range(3))
+        assert "max_inflight = 7" in ok(plant.nodes[1], "conf", "show", "mqtt")
+        assert "reload_failed" in ok(plant.nodes[1], "alarms", "list")
+
+        last = link_node(plant.nodes)
+        for node in plant.nodes:
+            if node is not last:
+                node.kill9()
+        eventually(lambda: "no longer leads a majority" in federation_of(last)["links"][0]["reason"])
+        last.kill9()
+
+
 def test_complete_until_does_not_pass_what_the_others_acknowledge_while_the_link_s_node_is_away() -> None:
     with Fleet(SMALL) as fleet, SplittableCluster(3, fleet.own_link("basel", "4s") + SMALL, make=GatewayNode) as plant:
         enrol(fleet, plant.nodes[0])
