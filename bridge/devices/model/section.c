@@ -410,6 +410,14 @@ static void warn_of_modbus_references(const struct key_reader *r, const struct c
     }
 }
 
+static void check_node_names(struct key_reader *r, const struct conf_value *v, const struct device_settings *s)
+{
+    for (size_t i = 0; i < s->nodes.count; i++) {
+        if (!strchr(s->nodes.items[i], '@'))
+            keys_report(r, v, "nodes", "\"%s\" is not a whole node.name, which is name@host", s->nodes.items[i]);
+    }
+}
+
 /* The same path on other nodes is another line. */
 static void check_serial_nodes(struct key_reader *r, const struct conf_value *v, const struct device_settings *s,
                                const struct device_list *others)
@@ -469,6 +477,8 @@ static struct device_settings *read_device(struct key_reader *r, const char *nam
         keys_report(r, v, "topic", "must be a topic without + and #, that neither begins with $ nor ends with /");
     refuse_placeholders(r, v, s->topic);
     section_check_device(r, v, s, others);
+    if (is_clustered)
+        check_node_names(r, v, s);
     if (is_clustered && s->rtu && s->rtu->device)
         check_serial_nodes(r, v, s, others);
     if (is_clustered && s->nodes.count != 1)

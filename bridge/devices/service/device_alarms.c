@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "bridge/devices/service/records.h"
+#include "bridge/devices/service/summary.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -127,12 +128,24 @@ static void set_alarm(struct live_device *d, unsigned i, const char *text)
     alarm_update(name, json_pack("{s:s}", "device", d->settings->name), message);
 }
 
+/* The nodes try an offline device in turn. Its alarm stays with the last owner until the next one has a result. */
+static bool is_being_tried(const struct live_device *d)
+{
+    struct device_status s = summary_status_of(d);
+
+    return !s.is_known || s.state == DEVICE_CONNECTING;
+}
+
 void device_alarms_update(struct live_device *d, uint64_t now_ms)
 {
     char text[TEXT_MAX];
 
-    for (unsigned i = 0; i < ARRAY_LEN(alarms); i++)
-        set_alarm(d, i, alarms[i].holds(d, now_ms, text) ? text : NULL);
+    for (unsigned i = 0; i < ARRAY_LEN(alarms); i++) {
+        bool stays = alarms[i].holds == is_offline && d->alarms.active & 1u << i && is_being_tried(d);
+
+        if (!stays)
+            set_alarm(d, i, service_reads(d) && alarms[i].holds(d, now_ms, text) ? text : NULL);
+    }
 }
 
 void device_alarms_clear(struct live_device *d)

@@ -258,9 +258,9 @@ static void add_model(struct live_device *d)
 static void free_model(struct live_device *d)
 {
     table_remove(&service.by_id, &d->item);
-    device_alarms_clear(d);
     records_stop(d);
-    memset(&d->alarms, 0, sizeof(d->alarms));
+    d->alarms.bad_tags = 0;
+    d->alarms.missed_periods = d->alarms.missed_ms = 0;
     gateway_free(d->gateway);
     model_free(d->model);
 }
@@ -268,7 +268,9 @@ static void free_model(struct live_device *d)
 void service_start_reading(struct live_device *d)
 {
     if (!candidacy_is_allowed(d->settings))
-        service_set_offline(d, "no_node", "no node that its key nodes names is running with this device");
+        service_set_offline(
+            d, "no_node",
+            "no running node with this device is listed in its `nodes`; compare them with `ctl cluster status`");
     else if (d->gateway) /* it may have published as a standby, before the last owner's heartbeat */
         model_repeat(d->model);
     else
@@ -305,6 +307,7 @@ static struct live_device *add_device(struct device_settings *settings, struct d
 
 static void free_device(struct live_device *d)
 {
+    device_alarms_clear(d);
     free_model(d);
     json_decref(d->tag_indexes);
     device_settings_free(d->settings);

@@ -106,5 +106,6 @@ bool service_publish(const struct device_message *m, struct view props);
 
 /* ---- device_alarms.c ---- */
 
+/* Also on a standby, which clears its alarms. */
 void device_alarms_update(struct live_device *d, uint64_t now_ms);
 void device_alarms_clear(struct live_device *d);

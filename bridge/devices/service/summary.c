@@ -153,11 +153,9 @@ void summary_update(uint64_t now_ms)
         struct live_device *d = service.devices[i];
         const uint64_t      facts[] = { d->id, d->model->state, (uintptr_t)d->model->reason, d->model->bad_tags, d->digests.all };
 
-        if (!service_reads(d)) {
-            device_alarms_clear(d);
-            continue;
-        }
         device_alarms_update(d, now_ms);
+        if (!service_reads(d))
+            continue;
         count++;
         offline += d->model->state == DEVICE_OFFLINE;
         bad_tags += d->model->bad_tags;

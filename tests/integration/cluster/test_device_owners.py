@@ -183,6 +183,35 @@ def test_a_device_goes_to_the_node_that_reaches_it_and_rests_when_none_does():
         watcher.until("plant/d1/state", state="online")
 
 
+def test_the_alarm_of_an_offline_device_lasts_while_the_next_node_tries():
+    def alarmed():
+        return [alarm["node"] for alarm in api.get("/alarms").json["data"] if alarm["name"] == "device_offline/d1"]
+
+    with line(lambda plc, node: plc.device(node, 1, "timeout = 10m")) as (plc, cluster):
+        def fail_first_and_delay_next(node, _):
+            if node == first:
+                raise ConnectionResetError
+            return not answers.wait(120)
+
+        first, answers = plc.reader(1), threading.Event()
+        api = Api(cluster.nodes[first]).login()
+        plc.is_cut = fail_first_and_delay_next
+        try:
+            raised = eventually(alarmed)
+            eventually(lambda: any(owns(node) for node in cluster.nodes if node is not cluster.nodes[first]))
+            assert alarmed() == raised
+        finally:
+            answers.set()
+        eventually(lambda: not alarmed())
+
+
+def test_nodes_needs_whole_node_names():
+    with line(lambda plc, node: plc.device(node, 1, 'nodes = ["n1@127.0.0.1"]')) as (plc, cluster):
+        cluster.nodes[0].change('nodes = ["n1@127.0.0.1"]', "nodes = [n1]")
+        eventually(lambda: '"n1" is not a whole node.name' in cluster.nodes[0].log_text())
+        assert plc.reader(1) == 0
+
+
 @pytest.mark.slow
 def test_a_serial_bus_has_one_owner_among_its_nodes():
     def device(path, unit):
