@@ -205,8 +205,8 @@ static uint64_t offered_capabilities(const struct fed_session *s)
 {
     uint64_t offered = FED_CAN_NEGOTIATE | (fleet_channel_is_offered(s) ? FED_CAN_CONTROL : 0);
 
-    offered |= FED_CAN_PARTS | FED_CAN_FILES | FED_CAN_DEFAULT_EXPIRY | (s->link.timeline ? FED_CAN_TIMELINES : 0);
-    if (s->link.timeline && !s->policy->shares_fleet && (s->peer->role == FED_LINK || has_partner()))
+    offered |= FED_CAN_PARTS | FED_CAN_FILES | FED_CAN_DEFAULT_EXPIRY | FED_CAN_TIMELINES;
+    if (!s->policy->shares_fleet && (s->peer->role == FED_LINK || has_partner()))
         offered |= FED_CAN_FAIL_OVER;
     if (!s->policy->shares_fleet)
         offered |= FED_CAN_RELAY;
@@ -225,7 +225,7 @@ static void on_opened(void *arg, const struct lanes_state *state)
         fed_link_close(&s->link, "the queue cannot be opened");
     if (!state || s->link.phase == FED_LINK_CLOSED)
         return;
-    s->link.timeline = state->extension.is_used ? fed_store_timeline() : 0;
+    s->link.timeline = fed_store_timeline();
     hello.capabilities = offered_capabilities(s);
     if (p->role == FED_LINK) {
         hello.heartbeat_ms = s->policy->heartbeat_ms;

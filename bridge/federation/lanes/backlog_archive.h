@@ -6,7 +6,7 @@
  * makes of them. Links go on during an export.
  *
  * Ownership  the views of a piece are borrowed for the call.
- * Threads    any that may wait. Both need feature level 13.
+ * Threads    any that may wait.
  */
 #include "broker/lib/base/status.h"
 #include "storage/shard/lane/lanes.h"

@@ -77,7 +77,6 @@ static bool copy_records(struct backlog_reader *reader, const struct lane_readin
         }
         r.gap.count -= covered;
         r.blob = 0;
-        r.has_default_expiry = false; /* a broker below level 15 may import the file */
         fed_backlog_convert_times(&r, store_clock_to_unix_ms);
         lane_record_put(&reader->records, &r);
         *next += lane_record_span(&r);

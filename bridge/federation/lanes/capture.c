@@ -78,8 +78,7 @@ static bool fits_one_record(const struct message *m)
 
 static bool may_go_in_parts(const struct message *m)
 {
-    return (size_t)m->topic_len + m->props_len + m->sender_len <= LANE_RECORD_MAX - RECORD_OVERHEAD &&
-           fed_store_timeline();
+    return (size_t)m->topic_len + m->props_len + m->sender_len <= LANE_RECORD_MAX - RECORD_OVERHEAD;
 }
 
 static bool is_too_large(const struct message *m)
@@ -184,9 +183,9 @@ static void add_target(struct buffer *targets, const struct fed_route *route, si
     struct lane_target        target = { .peer = route->peer->id,
                                          .lane = route->lane,
                                          .tracks_topics = limits->overflow == LANE_LATEST_PER_TOPIC,
-                                         .timeline = fed_store_timeline() };
+                                         .timeline = fed_store_timeline(),
+                                         .layout = route->layout };
 
-    target.layout = target.timeline ? route->layout : 0;
     if (since)
         memcpy(target.unless_since, since, sizeof(target.unless_since));
     lane_target_put(targets, &target);

@@ -3,7 +3,6 @@
 
 #include <limits.h>
 
-#include "bridge/federation/lanes/store.h"
 #include "broker/core/broker.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
@@ -50,7 +49,7 @@ void fed_pacing_tick(struct worker *w)
     struct buffer value = { 0 };
     uint64_t      now_ms = clock_unix_ms(), until_ms = 0;
 
-    if (!fed.broker->state->membership || !fed_store_timeline())
+    if (!fed.broker->state->membership)
         return;
     if (tables_get(fed.broker->state->tables, TABLES_FEDERATION, VIEW("a"), &value) && buffer_len(&value) >= 8)
         until_ms = le_get((const uint8_t *)buffer_view(&value).p, 8);

@@ -109,7 +109,7 @@ static bool offer_layout(struct worker *w, struct fed_peer *p, fed_state_fn *don
 
 void fed_priorities_offer_change(struct worker *w, struct fed_peer *p)
 {
-    if (UNLIKELY(atomic_load_explicit(&p->has_new_layout, memory_order_relaxed)) && fed_store_timeline() &&
+    if (UNLIKELY(atomic_load_explicit(&p->has_new_layout, memory_order_relaxed)) &&
         atomic_exchange(&p->has_new_layout, false))
         (void)offer_layout(w, p, NULL, NULL);
 }
@@ -120,8 +120,6 @@ bool fed_priorities_offer_if_needed(struct worker *w, struct fed_peer *p, const 
     struct view expected, wanted;
     bool        is_needed;
 
-    if (!fed_store_timeline())
-        return false;
     fed_lock();
     expected = buffer_view(&p->priorities.expected);
     wanted = buffer_view(&p->priorities.wanted);

@@ -4,7 +4,7 @@
  *
  * The peer's shard has the layout that is in force, and puts each record into the lane that this layout gives its topic
  * (storage/shard/lane/lanes.h). A node offers the shard the layout of its own settings, and remembers the answer so that it applies the
- * limits of the right lane. The order does not depend on what a node remembers. This needs feature level 12.
+ * limits of the right lane. The order does not depend on what a node remembers.
  *
  * Threads    as the functions say.
  */

@@ -36,7 +36,7 @@ uint64_t fed_store_timeline(void)
     static atomic_ullong timeline;
     unsigned long long   id = atomic_load_explicit(&timeline, memory_order_relaxed);
 
-    if (LIKELY(id) || !fed.broker->state)
+    if (LIKELY(id))
         return id;
     (void)atomic_compare_exchange_strong(&timeline, &id, (random_u64() & LANE_TIMELINE_MASK) | 1);
     return atomic_load(&timeline);
@@ -93,14 +93,7 @@ static struct durable_request *command_new(struct fed_peer *p, fed_state_fn *don
 static void put_open_or_limit(struct buffer *b, const struct fed_peer *p, uint64_t owner,
                               const struct lane_limits limits[LANES])
 {
-    uint64_t timeline = fed_store_timeline();
-
-    if (timeline)
-        lanes_extended_put(b, p->id, owner, limits, timeline, hook_delivery_dropped_is_watched());
-    else if (owner)
-        lanes_open_put(b, p->id, owner, limits);
-    else
-        lanes_limit_put(b, p->id, limits);
+    lanes_extended_put(b, p->id, owner, limits, fed_store_timeline(), hook_delivery_dropped_is_watched());
 }
 
 /* The age limit never lapses as a whole, because it also keeps outdated commands from a plant. */

@@ -13,8 +13,7 @@ typedef void fed_history_fn(void *arg, const struct lanes_state *state, const st
 /* As for fed_link_part_read(). */
 typedef void fed_part_fn(void *arg, const struct view *bytes);
 
-/* The ID of this process's timelines. 0: the cluster is below feature level 12, so the lanes have no extension and no payloads in
- * parts. Thread: any. */
+/* The ID of this process's timelines; never 0. Thread: any. */
 uint64_t fed_store_timeline(void);
 
 void fed_store_open(struct worker *w, struct fed_peer *p, fed_state_fn *done, void *arg);

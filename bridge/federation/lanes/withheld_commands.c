@@ -2,7 +2,6 @@
 #include "bridge/federation/lanes/withheld_commands.h"
 
 #include "bridge/federation/connection/session.h"
-#include "bridge/federation/lanes/store.h"
 #include "bridge/federation/peer.h"
 #include "bridge/federation/status/rollback.h"
 #include "bridge/queue/sink.h"
@@ -121,7 +120,7 @@ void fed_withheld_tick(struct worker *w)
     uint64_t restored_ms = restored_commands_cluster_started_ms();
     uint8_t  value[TIME_BYTES];
 
-    if (restored_ms == 0 || restored_ms <= stored_restore_ms() || !fed_store_timeline())
+    if (restored_ms == 0 || restored_ms <= stored_restore_ms())
         return;
     (void)le_put(value, restored_ms, TIME_BYTES);
     fed_row_put(w, ROW_KEY, (struct view){ (const char *)value, sizeof(value) });

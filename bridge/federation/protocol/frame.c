@@ -362,7 +362,7 @@ size_t fed_frame_get(struct view in, struct fed_frame *out, const char **error)
 
 static const uint64_t check_is_time = (uint64_t)1 << 63;
 
-/* It leaves out has_default_expiry, which an older peer does not get. */
+/* It leaves out has_default_expiry, which a peer without FED_CAN_DEFAULT_EXPIRY does not get. */
 static uint64_t hash_of_message(const struct lane_record *r)
 {
     struct lane_record plain = *r;

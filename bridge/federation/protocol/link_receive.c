@@ -98,7 +98,7 @@ static uint64_t sender_unix_ms(const struct fed_link *l, const struct waiting_ba
 
 /* ---- batches in ---- */
 
-/* We have acknowledged more than our disk shows, and the sender has not said so: it is of release 0.2.0. */
+/* We have acknowledged more than our disk shows, and the sender has not said so: it has no timelines. */
 static void put_lost_gap(struct waiting_batch *b, uint64_t mark)
 {
     struct cursor      c = cursor_of(buffer_view(&b->records));

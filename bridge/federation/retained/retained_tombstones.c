@@ -3,11 +3,11 @@
  *
  *   "t-" topic  →  deleted6 written6 publisher8    `written` is this broker's store time, and orders the eviction
  */
+#include "bridge/federation/peer.h"
 #include "bridge/federation/retained/retained_tombstones.h"
 
 #include <stdlib.h>
 
-#include "bridge/federation/lanes/store.h"
 #include "broker/core/broker.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
@@ -132,7 +132,7 @@ void fed_tombstones_add(struct worker *w, struct fed_tombstone t)
 {
     bool has_room;
 
-    if (t.topic.len > LONGEST_TOPIC_BYTES || !fed_store_timeline())
+    if (t.topic.len > LONGEST_TOPIC_BYTES)
         return;
     fed_lock();
     has_room = buffer_len(&unwritten.tombstones) < UNWRITTEN_MAX_BYTES;

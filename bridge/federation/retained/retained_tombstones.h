@@ -28,7 +28,7 @@ struct fed_change {
     uint64_t at_ms, publisher;
 };
 
-/* Replaces the topic's tombstone. Does nothing below feature level 12, or for a topic above 512 bytes. */
+/* Replaces the topic's tombstone. Does nothing for a topic above 512 bytes. */
 void fed_tombstones_add(struct worker *w, struct fed_tombstone t);
 /* When the topic was deleted; 0: it has no tombstone. */
 uint64_t fed_tombstones_find(struct view topic);

@@ -1,7 +1,7 @@
 /* retained_unstored.c - see retained_unstored.h. */
 #include "bridge/federation/retained/retained_unstored.h"
 
-#include "bridge/federation/lanes/store.h"
+#include "bridge/federation/peer.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/mqtt/topic.h"
@@ -70,8 +70,6 @@ void fed_unstored_tick(struct worker *w)
     struct buffer row = { 0 }, merged = { 0 };
     bool          has_news = false;
 
-    if (!fed_store_timeline())
-        return;
     read_row(&row);
     for (size_t i = 0; i < WORDS; i++)
         has_news |= (atomic_load(&words[i]) & ~word_of(&row, i)) != 0;

@@ -4,7 +4,6 @@
 #include <limits.h>
 #include <stdio.h>
 
-#include "bridge/federation/lanes/store.h"
 #include "bridge/federation/status/federation_status.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/alarm.h"
@@ -63,8 +62,6 @@ void fed_grants_note_heartbeat(struct fed_session *s, const struct fed_heartbeat
         has_drained &= s->grants.left[lane] == 0;
     }
     s->grants.has_heartbeat = true;
-    if (!fed_store_timeline())
-        return;
     row = read_row(s->peer);
     if (has_drained) {
         row.discards = false;
@@ -161,8 +158,6 @@ enum status federation_discard_ungranted(bool is_link, struct view name)
     }
     if (!peer)
         return ST_NOT_FOUND;
-    if (!fed_store_timeline())
-        return ST_UNSUPPORTED;
     row = read_row(peer);
     row.discards = true;
     encode_row(&row, &value);

@@ -5,7 +5,6 @@
  */
 #include "bridge/federation/routing/route_barrier.h"
 
-#include "bridge/federation/lanes/store.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/worker.h"
@@ -25,7 +24,7 @@ static uint64_t routed_filters(const struct fed_peer *p)
 {
     uint64_t hash;
 
-    if (p->role != FED_SITE || !fed.broker->state->membership || !fed_store_timeline())
+    if (p->role != FED_SITE || !fed.broker->state->membership)
         return 0;
     fed_lock();
     hash = buffer_len(&p->contract.outbound) ? stable_hash(buffer_view(&p->contract.outbound)) | 1 : 0;
@@ -58,7 +57,7 @@ static void confirm_filters(struct worker *w, void *peer)
     struct buffer key = { 0 }, value = { 0 };
     uint64_t      hash;
 
-    if (w->stopping || !fed_store_timeline())
+    if (w->stopping)
         return;
     hash = routed_filters(peer);
     if (hash == confirmed_filters(peer, fed.broker->durable->site))

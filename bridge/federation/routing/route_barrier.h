@@ -3,7 +3,6 @@
  * route_barrier.h - a cluster answers a site's HELLO only when all reachable nodes queue messages for the site's `down` filters.
  *
  * Each node confirms the filters that it routes in a replicated row. A site that returns with the same filters does not wait.
- * Below feature level 12 there are no such rows, and no site waits.
  *
  * Threads    a worker, unless a function says otherwise.
  */

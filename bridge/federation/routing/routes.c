@@ -168,7 +168,7 @@ static struct fed_route route_of(const struct entry *e, struct view topic)
 {
     struct fed_route route = e->route;
 
-    if (UNLIKELY(e->earlier.len > 0) && fed_store_timeline())
+    if (UNLIKELY(e->earlier.len > 0))
         route.lane = lane_layout_find(e->earlier, topic, route.lane);
     return route;
 }

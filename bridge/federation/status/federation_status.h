@@ -73,8 +73,8 @@ struct site_times {
 /* All zero for an unknown site. */
 struct site_times federation_site_times(const char *name);
 
-/* The messages in the peer's backlog that wait for a grant become a gap. ST_NOT_FOUND: there is no such peer. ST_UNSUPPORTED: the
- * cluster is below feature level 12. Else as tables_put_wait(). Thread: one that may wait. */
+/* The messages in the peer's backlog that wait for a grant become a gap. ST_NOT_FOUND: there is no such peer.
+ * Else as tables_put_wait(). Thread: one that may wait. */
 MUST_USE enum status federation_discard_ungranted(bool is_link, struct view name);
 
 /* Whether this `publisher` of a message is a site or a link. */

@@ -1,7 +1,7 @@
 /* rollback.c - see rollback.h. */
 #include "bridge/federation/status/rollback.h"
 
-#include "bridge/federation/lanes/store.h"
+#include "bridge/federation/peer.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/os/store_clock.h"
@@ -35,7 +35,7 @@ void fed_rollback_tick(struct worker *w)
     uint64_t own_ms = atomic_load(&copied_ms);
     uint8_t  value[TIME_BYTES];
 
-    if (own_ms == 0 || own_ms <= stored_rollback_ms() || !fed_store_timeline())
+    if (own_ms == 0 || own_ms <= stored_rollback_ms())
         return;
     (void)le_put(value, own_ms, TIME_BYTES);
     fed_row_put(w, FED_ROLLBACK_ROW, (struct view){ (const char *)value, sizeof(value) });

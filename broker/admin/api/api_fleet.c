@@ -127,7 +127,7 @@ static void run_at_site(struct call *c, const json_t *site)
     else if (!fleet_list_has(json_object_get(site, "functions"), "commands"))
         reply_error(
             c, 409, "BAD_REQUEST",
-            "commands are unavailable at this site: it runs an older release, or has no federation.gateway.link");
+            "commands are unavailable at this site: it has no federation.gateway.link");
     else if (!elsewhere_by_name(c, json_text_at(site, "node"), FLEET_COMMAND_MS + ELSEWHERE_WAIT_MS) &&
              succeeded(c, fleet_site_run(c->path[0].p, c->body, user, &answer, reason), reason))
         reply_json(c, 200, answer);

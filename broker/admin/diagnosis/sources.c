@@ -308,7 +308,7 @@ bool diagnosis_carries(const json_t *peer, const char *direction, const char *to
            (diagnosis_has(peer, "kind", "link") || diagnosis_covers(filters_of(peer, "grants", direction), topic));
 }
 
-/* A site of release 0.4.0, or one that is not managed, reports no refusals. */
+/* A site that is not managed reports no refusals. */
 static void judge_carrier(struct diagnosis *d, const json_t *peer, const char *who, const char *page)
 {
     json_t *refusals =

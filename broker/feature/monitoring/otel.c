@@ -23,7 +23,7 @@
 enum { WAITING_MAX = 16, CONNECT_MS = 5000, ANSWER_MAX = 64 * 1024, LAST_REPORTS_MS = 500 };
 enum { RETRIES_KEPT = 64, FIRST_RETRY_MS = 1000, RETRY_FOR_MS = 5 * 60 * 1000 };
 
-/* Releases before 0.3.0 sent HTTP whatever `protocol` said. So with protocol = grpc the exporter alternates until the collector
+/* protocol = grpc, the default, also serves a collector that takes only HTTP. So the exporter alternates until the collector
  * has answered in one of the two. */
 enum transport { TRY_GRPC, TRY_HTTP, USE_GRPC, USE_HTTP };
 

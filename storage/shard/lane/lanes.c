@@ -338,18 +338,6 @@ static void put_limits(struct buffer *b, uint64_t owner, const struct lane_limit
     }
 }
 
-void lanes_open_put(struct buffer *b, uint64_t peer, uint64_t owner, const struct lane_limits limits[LANES])
-{
-    lanes_begin_command(b, OP_OPEN, peer);
-    put_limits(b, owner, limits);
-}
-
-void lanes_limit_put(struct buffer *b, uint64_t peer, const struct lane_limits limits[LANES])
-{
-    lanes_begin_command(b, OP_LIMIT, peer);
-    put_limits(b, 0, limits);
-}
-
 void lanes_extended_put(struct buffer *b, uint64_t peer, uint64_t owner, const struct lane_limits limits[LANES],
                         uint64_t timeline, bool lists_drops)
 {

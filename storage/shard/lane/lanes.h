@@ -146,22 +146,19 @@ struct lanes_progress {
     struct view          receipts;        /* to be added to the history */
 };
 
-/* Makes `owner` the owner. Lanes without an incarnation take `owner` as theirs. Also applies the limits. */
-void lanes_open_put(struct buffer *b, uint64_t peer, uint64_t owner, const struct lane_limits limits[LANES]);
 /* Answers ST_EXISTS if another connection owns the lanes. */
 void lanes_commit_put(struct buffer *b, uint64_t peer, const struct lanes_progress *progress);
-/* Does a bounded amount of work: repeat it while lane_exceeds() and the state changes. */
-void lanes_limit_put(struct buffer *b, uint64_t peer, const struct lane_limits limits[LANES]);
-/* In the answer to these two, the state is followed by the messages that the limits have dropped: for their size, and for their
- * age, 8 bytes each. Release 0.2.0 leaves them out. */
-/* Either of the two (`owner` 0: the second) at feature level 12. It gives the state its extension; the records that exist become
- * part of `timeline`. With `lists_drops`, the answer ends with the first dropped messages: reason1 record. */
+/* Applies the limits, and makes `owner` the owner unless it is 0. Lanes without an incarnation take `owner` as theirs. It does a
+ * bounded amount of work: repeat it while lane_exceeds() and the state changes. A state without an extension gets one, and its
+ * records become part of `timeline`.
+ * In the answer, the state is followed by the messages that the limits have dropped: for their size, and for their age, 8 bytes
+ * each. With `lists_drops`, the answer ends with the first dropped messages: reason1 record. */
 void lanes_extended_put(struct buffer *b, uint64_t peer, uint64_t owner, const struct lane_limits limits[LANES],
                         uint64_t timeline, bool lists_drops);
-/* Offers a layout, at feature level 12. If the lanes have none, their records were queued by `earlier`. In the answer, the state is
+/* Offers a layout. If the lanes have none, their records were queued by `earlier`. In the answer, the state is
  * followed by the layout that is in force. */
 void lanes_layout_put(struct buffer *b, uint64_t peer, uint64_t timeline, struct view wanted, struct view earlier);
-/* Whether lanes_limit_put() has something to do. */
+/* Whether the limits have something to drop. */
 MUST_USE bool lane_exceeds(const struct lane_backlog *lane, const struct lane_limits *limits, uint64_t now_ms);
 
 /* An entry of pub_item.lanes. */
@@ -169,7 +166,7 @@ struct lane_target {
     uint64_t  peer;
     enum lane lane;
     bool      tracks_topics;    /* for LANE_LATEST_PER_TOPIC; retained messages are always tracked */
-    uint64_t  timeline;         /* of the appending process; 0: below feature level 12 */
+    uint64_t  timeline;         /* of the appending process; 0: only in commands of release 0.2.0 */
     uint64_t
         layout; /* the ID of the layout that gave `lane`; if another is in force, that one decides. 0: `lane` is final */
     /* Not 0: skip the record if its topic has a retained message at or after this number. Without `layout`, only in `lane`. */
@@ -184,7 +181,6 @@ uint64_t lane_targets_hash(struct view targets);
 
 /* `max_bytes` 0 reads only the state. One record is returned however large it is. */
 void lanes_question_put(struct buffer *b, uint64_t peer, enum lane lane, uint64_t from, uint32_t max_bytes);
-/* At feature level 12. */
 void lanes_history_question_put(struct buffer *b, uint64_t peer);
 /* The answer is the state, and then what one of the next two functions reads. */
 void lanes_answer(struct shard *s, struct view question, struct buffer *answer);

@@ -1,4 +1,5 @@
 /* test_lanes.c - the queues of a federation peer: appending, limits, gaps, ownership, and copies of the shard. */
+#include "storage/shard/lane/lane_rows.h"
 #include "storage/shard/lane/lanes.h"
 #include "tests/unit/storage/shard/topic_fixture.h"
 
@@ -21,13 +22,26 @@ struct fixture {
     uint64_t           gap_records;
 };
 
+/* OP_OPEN, or OP_LIMIT without an owner. The log of a killed node of release 0.2.0 has them. */
+static void put_old_command(struct fixture *f, uint64_t owner)
+{
+    enum { HEAD_BYTES = 10, EXTENSION_BYTES = 7 };
+    struct buffer extended = { 0 };
+
+    lanes_extended_put(&extended, PEER, owner, f->limits, 0, false);
+    lanes_begin_command(&f->bench->command, owner ? OP_OPEN : OP_LIMIT, PEER);
+    buffer_append(&f->bench->command, buffer_view(&extended).p + HEAD_BYTES,
+                  buffer_len(&extended) - HEAD_BYTES - EXTENSION_BYTES);
+    buffer_fini(&extended);
+}
+
 static struct fixture *fixture_new(struct lane_limits limits)
 {
     struct fixture *f = mem_zalloc(sizeof(*f));
 
     f->bench = bench_new(NULL, NULL);
     f->limits[LANE_HIGH] = f->limits[LANE_NORMAL] = f->limits[LANE_LOW] = limits;
-    lanes_open_put(&f->bench->command, PEER, OWNER, f->limits);
+    put_old_command(f, OWNER);
     bench_apply(f->bench);
     return f;
 }
@@ -128,7 +142,7 @@ static void commit(struct fixture *f, uint64_t owner, uint64_t acked)
 static void apply_limits(struct fixture *f)
 {
     for (unsigned round = 0; round < 3; round++) {
-        lanes_limit_put(&f->bench->command, PEER, f->limits);
+        put_old_command(f, 0);
         bench_apply(f->bench);
     }
     read_all(f);
@@ -275,7 +289,7 @@ static void test_only_the_last_connection_commits(void **state)
     (void)state;
 
     append(f, 3);
-    lanes_open_put(&f->bench->command, PEER, OWNER + 1, f->limits);
+    put_old_command(f, OWNER + 1);
     bench_apply(f->bench);
     commit(f, OWNER, 3);
     assert_int_equal(f->bench->answer.status, ST_EXISTS);
@@ -451,7 +465,7 @@ static void test_a_payload_in_parts_counts_and_goes_with_its_record(void **state
         append_for(f, (struct lane_target){ .lane = LANE_NORMAL, .timeline = 1 },
                    (struct lane_record){ .parts_bytes = sizeof(bytes), .blob = blobs[i] });
     }
-    lanes_limit_put(&f->bench->command, PEER, f->limits);
+    put_old_command(f, 0);
     bench_apply(f->bench);
     assert_int_equal(shard_read_part(f->bench->shard, blobs[0], 0, &part), ST_NOT_FOUND);
     assert_int_equal(shard_read_part(f->bench->shard, blobs[1], 0, &part), ST_OK);
