@@ -31,8 +31,16 @@
 enum { GRACE_MS = 120000 };
 enum { ASK_EVERY_MS = 3000, ASK_TIMEOUT_MS = 1000 };
 
-/* The member of feed.incidents that has { "ACTION ID": false } for the open incidents whose keys have no installation ID. */
+/* The file is { ACTION: { ID: value } }. This member has feed.short_keys in the same form. */
 #define SHORT_KEYS ""
+
+/* A trigger or a resolve that is to be queued. */
+struct change {
+    struct node link;
+    char       *action, *id;
+    json_t     *record;
+    uint64_t    activated_us;    /* 0: a resolve */
+};
 
 enum handover { IDLE, AT_WORKER, STORED, NOT_STORED };
 
@@ -41,8 +49,11 @@ static struct {
     bool            worker_is_up;    /* under lock */
     atomic_int      handover;        /* enum handover */
     /* The following are the tick's; while AT_WORKER, the worker reads `changes`. */
-    json_t         *incidents;       /* { action: { ID: activated_at if this process has queued the trigger, else false } } */
-    json_t         *changes;         /* [[action, record, ID]] */
+    struct name_map
+        incidents; /* the open ones, by put_key(); activated_us if this process has queued the trigger, else 0 */
+    struct name_map short_keys;      /* "ACTION ID" of the open incidents whose keys have no installation ID */
+    bool            knows_short_keys;
+    struct list     changes;
     struct name_map waits;           /* of incidents_wanted() */
     struct name_map peer_names;      /* incidents_add_names() of the other nodes, by their last answers */
     bool            needs_peers;
@@ -51,7 +62,7 @@ static struct {
     uint64_t        started_ms;      /* monotonic */
     uint64_t        started_store_ms;
     bool            all_taken;       /* the worker's */
-} feed = { .lock = PTHREAD_MUTEX_INITIALIZER };
+} feed = { .lock = PTHREAD_MUTEX_INITIALIZER, .changes = LIST_INIT(feed.changes) };
 
 /* ---- worker 0 ---- */
 
@@ -67,11 +78,11 @@ static void queue_changes(struct worker *w, void *unused)
 
     feed.all_taken = true;
     hold_open(w);
-    for (size_t i = 0; i < json_array_size(feed.changes); i++) {
-        const json_t *change = json_array_get(feed.changes, i), *record = json_array_get(change, 1);
-        struct sink  *sink = sink_of(view_of(json_string_value(json_array_get(change, 0))));
+    LIST_FOREACH(n, &feed.changes) {
+        const struct change *c = NODE_OWNER(n, struct change, link);
 
-        feed.all_taken &= node_feed_put(w, sink, OWN_ALARM, json_view_at(record, "name"), record);
+        feed.all_taken &=
+            node_feed_put(w, sink_of(view_of(c->action)), OWN_ALARM, json_view_at(c->record, "name"), c->record);
     }
     h = hold_close(w);
     if (h)
@@ -195,34 +206,64 @@ uint64_t alarm_feed_installation_id(void)
     return state->membership ? sending_node_cluster_id() : state->disk->node.site;
 }
 
+/* In feed.incidents the separator is NUL, so an entry's name is the action, and its ID follows. */
+static struct view put_key(struct buffer *key, const char *action, char separator, const char *id)
+{
+    buffer_printf(key, "%s%c%s", action, separator, id);
+    return buffer_view(key);
+}
+
+static const char *id_of_incident(const struct name_entry *incident)
+{
+    return incident->name + strlen(incident->name) + 1;
+}
+
+/* NULL: it is not open. */
+static struct name_entry *find_incident(const char *action, const char *id)
+{
+    struct buffer      key = { 0 };
+    struct name_entry *incident = name_map_find(&feed.incidents, put_key(&key, action, '\0', id));
+
+    buffer_fini(&key);
+    return incident;
+}
+
+static void put_incident(const char *action, const char *id, uint64_t activated_us)
+{
+    struct buffer key = { 0 };
+
+    name_map_put(&feed.incidents, put_key(&key, action, '\0', id))->value = activated_us;
+    buffer_fini(&key);
+}
+
 static bool has_short_key(const char *action, const char *id)
 {
-    json_t *name = json_sprintf("%s %s", action, id);
-    bool    is_listed = json_object_get(json_object_get(feed.incidents, SHORT_KEYS), json_string_value(name)) != NULL;
+    struct buffer key = { 0 };
+    bool          is_listed = name_map_find(&feed.short_keys, put_key(&key, action, ' ', id)) != NULL;
 
-    json_decref(name);
+    buffer_fini(&key);
     return is_listed;
 }
 
 /* The incidents that are open when the keys get their ID keep the short key until they are resolved. */
 static void update_short_keys(void)
 {
-    json_t     *listed = json_object_get(feed.incidents, SHORT_KEYS), *kept, *open, *state;
-    const char *action, *id;
-
-    if (alarm_feed_installation_id() == 0 || (listed && json_object_size(listed) == 0))
+    if (alarm_feed_installation_id() == 0 || (feed.knows_short_keys && name_map_count(&feed.short_keys) == 0))
         return;
-    kept = json_object();
-    json_object_foreach(feed.incidents, action, open) {
-        json_object_foreach(open, id, state) {
-            json_t *name = json_sprintf("%s %s", action, id);
+    NAME_MAP_FOREACH(incident, &feed.incidents) {
+        struct buffer key = { 0 };
 
-            if (!listed || has_short_key(action, id))
-                (void)json_object_set_new(kept, json_string_value(name), json_false());
-            json_decref(name);
-        }
+        if (!feed.knows_short_keys || has_short_key(incident->name, id_of_incident(incident)))
+            name_map_put(&feed.short_keys, put_key(&key, incident->name, ' ', id_of_incident(incident)))->value = true;
+        buffer_fini(&key);
     }
-    (void)json_object_set_new(feed.incidents, SHORT_KEYS, kept);
+    NAME_MAP_FOREACH(e, &feed.short_keys) { /* the value marks those that are still open */
+        if (e->value)
+            e->value = false;
+        else
+            name_map_remove(&feed.short_keys, e);
+    }
+    feed.knows_short_keys = true;
 }
 
 /* ---- the comparison ---- */
@@ -233,12 +274,37 @@ struct comparison {
     bool                  needs_peers;
 };
 
-/* Release 0.6.0 and a drained node put triggers into the replicated queue. A resolve must not overtake those. */
+/* A drained node has put triggers into the replicated queue. A resolve must not overtake those. */
 static bool has_older_replicated_records(struct sink *sink)
 {
     const struct queue *q = sink_wants_replication(sink) ? sink_replica(sink) : NULL;
 
     return q && atomic_load(&q->waiting) > 0 && atomic_load(&q->oldest_ms) <= feed.started_store_ms;
+}
+
+/* Takes over the record. */
+static void append_change(const char *action, const char *id, json_t *record)
+{
+    struct change *c = mem_alloc(sizeof(*c));
+
+    *c = (struct change){ .action = mem_strndup(view_of(action)),
+                          .id = mem_strndup(view_of(id)),
+                          .record = record,
+                          .activated_us = (uint64_t)json_integer_at(record, "activated_at") };
+    node_init(&c->link);
+    list_push_back(&feed.changes, &c->link);
+}
+
+static void clear_changes(void)
+{
+    for (struct node *n; (n = list_pop_front(&feed.changes)) != NULL;) {
+        struct change *c = NODE_OWNER(n, struct change, link);
+
+        json_decref(c->record);
+        free(c->action);
+        free(c->id);
+        free(c);
+    }
 }
 
 /* Without a trigger, the change is a resolve. */
@@ -251,40 +317,39 @@ static void add_change(const struct sink *sink, const char *id, json_t *trigger)
         (void)json_object_set_new(record, "incident_scope", json_string("cluster"));
     if (has_short_key(sink->id, id)) {
         if (!trigger) /* a trigger that waited in the queue has been sent with the ID */
-            (void)json_array_append_new(feed.changes, json_pack("[s, o, s]", sink->id, json_copy(record), id));
+            append_change(sink->id, id, json_copy(record));
         (void)json_object_set_new(record, "incident_key", json_string("short"));
     }
-    (void)json_array_append_new(feed.changes, json_pack("[s, o, s]", sink->id, record, id));
+    append_change(sink->id, id, record);
 }
 
 /* A loss for a further receiver activates this node's alarm again, or for the first time while another node has it. */
-static bool is_further_loss(struct comparison *c, const char *id, const json_t *trigger, const json_t *state)
+static bool is_further_loss(struct comparison *c, const char *id, const json_t *trigger, const struct name_entry *open)
 {
     if (strcmp(incident_name(id), "messages_lost") != 0)
         return false;
-    if (json_is_integer(state))
-        return !json_equal(state, json_object_get(trigger, "activated_at"));
-    if (state || !incident_is_shared(id))
+    if (open && open->value)
+        return open->value != (uint64_t)json_integer_at(trigger, "activated_at");
+    if (open || !incident_is_shared(id))
         return false;
     c->knows_peers = ask_peers(sinks_broker());
     return incidents_is_further_loss(trigger, &feed.peer_names);
 }
 
-/* `state` is the incident's value in feed.incidents, or NULL. */
-static void trigger_if_new(struct comparison *c, const struct sink *sink, const char *id, json_t *trigger,
-                           const json_t *state)
+static void trigger_if_new(struct comparison *c, const struct sink *sink, const char *id, json_t *trigger)
 {
-    bool pages_again = is_further_loss(c, id, trigger, state);
+    const struct name_entry *open = find_incident(sink->id, id);
+    bool                     pages_again = is_further_loss(c, id, trigger, open);
 
     if (pages_again) /* PagerDuty pages only for a new incident */
         add_change(sink, id, NULL);
-    if (pages_again || !json_is_integer(state))
+    if (pages_again || !open || !open->value)
         add_change(sink, id, trigger);
 }
 
-static void resolve_if_over(struct comparison *c, struct sink *sink, const char *id, const json_t *state)
+static void resolve_if_over(struct comparison *c, struct sink *sink, const char *id, bool is_own_trigger)
 {
-    bool may_come_back = !json_is_integer(state) && c->input.now_ms - feed.started_ms < GRACE_MS;
+    bool may_come_back = !is_own_trigger && c->input.now_ms - feed.started_ms < GRACE_MS;
     bool asks_peers = incident_is_shared(id) && c->input.is_shared;
 
     if (may_come_back || has_older_replicated_records(sink))
@@ -298,7 +363,7 @@ static void resolve_if_over(struct comparison *c, struct sink *sink, const char 
 static void compare_action(void *comparison, struct sink *sink, const struct conf_value *patterns)
 {
     struct comparison *c = comparison;
-    json_t            *open = json_object_get(feed.incidents, sink->id), *wanted, *value;
+    json_t            *wanted, *value;
     const char        *id;
 
     if (!own_records_fit(sink, OWN_ALARM)) /* it must not hold up the other actions; the difference is found again */
@@ -312,11 +377,11 @@ static void compare_action(void *comparison, struct sink *sink, const struct con
         if (json_is_null(value))
             c->needs_peers = true;
         else
-            trigger_if_new(c, sink, id, value, json_object_get(open, id));
+            trigger_if_new(c, sink, id, value);
     }
-    json_object_foreach(open, id, value) {
-        if (!json_object_get(wanted, id))
-            resolve_if_over(c, sink, id, value);
+    NAME_MAP_FOREACH(open, &feed.incidents) {
+        if (strcmp(open->name, sink->id) == 0 && !json_object_get(wanted, id_of_incident(open)))
+            resolve_if_over(c, sink, id_of_incident(open), open->value != 0);
     }
     json_decref(wanted);
 }
@@ -345,10 +410,25 @@ static void compare_actions(struct broker *b)
 
 /* ---- the file ---- */
 
+static json_t *object_at(json_t *parent, const char *name)
+{
+    if (!json_object_get(parent, name))
+        (void)json_object_set_new(parent, name, json_object());
+    return json_object_get(parent, name);
+}
+
 static void save_incidents(void)
 {
-    if (json_text_save(feed.path, feed.incidents) != ST_OK)
+    json_t *saved = json_object(), *short_keys = feed.knows_short_keys ? object_at(saved, SHORT_KEYS) : NULL;
+
+    NAME_MAP_FOREACH(e, &feed.incidents)
+        (void)json_object_set_new(object_at(saved, e->name), id_of_incident(e),
+                                  e->value ? json_integer((json_int_t)e->value) : json_false());
+    NAME_MAP_FOREACH(e, &feed.short_keys)
+        (void)json_object_set_new(short_keys, e->name, json_false());
+    if (json_text_save(feed.path, saved) != ST_OK)
         log_limited(LOG_ERROR, NULL, "incidents_not_saved path=%s reason=\"%s\"", feed.path, strerror(errno));
+    json_decref(saved);
 }
 
 /* Nobody knows whether the last process has queued the triggers. */
@@ -357,13 +437,14 @@ static void load_incidents(void)
     json_t     *saved = json_load_file(feed.path, 0, NULL), *open, *value;
     const char *action, *name;
 
-    feed.incidents = json_object();
+    feed.knows_short_keys = json_object_get(saved, SHORT_KEYS) != NULL;
     json_object_foreach(saved, action, open) {
-        json_t *unsure = json_object();
-
-        json_object_foreach(open, name, value)
-            (void)json_object_set_new(unsure, name, json_false());
-        (void)json_object_set_new(feed.incidents, action, unsure);
+        json_object_foreach(open, name, value) {
+            if (strcmp(action, SHORT_KEYS) == 0)
+                (void)name_map_put(&feed.short_keys, view_of(name));
+            else
+                put_incident(action, name, 0);
+        }
     }
     json_decref(saved);
 }
@@ -371,19 +452,13 @@ static void load_incidents(void)
 /* Before the changes are stored, their incidents are listed as unsure. */
 static void note_changes(bool are_stored)
 {
-    for (size_t i = 0; i < json_array_size(feed.changes); i++) {
-        const json_t *change = json_array_get(feed.changes, i), *record = json_array_get(change, 1);
-        const char   *action = json_string_value(json_array_get(change, 0));
-        const char   *id = json_string_value(json_array_get(change, 2));
-        json_t       *activated_at = json_object_get(record, "activated_at");
+    LIST_FOREACH(n, &feed.changes) {
+        const struct change *c = NODE_OWNER(n, struct change, link);
 
-        if (!json_object_get(feed.incidents, action))
-            (void)json_object_set_new(feed.incidents, action, json_object());
-        if (activated_at)
-            (void)json_object_set(json_object_get(feed.incidents, action), id,
-                                  are_stored ? activated_at : json_false());
+        if (c->activated_us)
+            put_incident(c->action, c->id, are_stored ? c->activated_us : 0);
         else if (are_stored)
-            (void)json_object_del(json_object_get(feed.incidents, action), id);
+            name_map_remove(&feed.incidents, find_incident(c->action, c->id));
     }
     save_incidents();
 }
@@ -401,10 +476,10 @@ static void on_node_tick(struct broker *b)
     if (handover == STORED)
         note_changes(true);
     atomic_store(&feed.handover, IDLE);
-    (void)json_array_clear(feed.changes);
+    clear_changes();
     update_short_keys();
     compare_actions(b);
-    if (json_array_size(feed.changes) == 0)
+    if (list_empty(&feed.changes))
         return;
     note_changes(false);
     (void)pthread_mutex_lock(&feed.lock);
@@ -429,7 +504,6 @@ void alarm_feed_start(struct broker *b)
         abort();
     load_incidents();
     feed.started_ms = clock_monotonic_ms();
-    feed.changes = json_array();
     intake_set_server(INTAKE_ALARMS, answer_peer);
     hook_add_worker_started(on_worker_started);
     hook_add_worker_stopped(on_worker_stopped);
@@ -438,11 +512,11 @@ void alarm_feed_start(struct broker *b)
 
 void alarm_feed_stop(void)
 {
-    json_decref(feed.incidents);
-    json_decref(feed.changes);
+    clear_changes();
+    name_map_clear(&feed.incidents);
+    name_map_clear(&feed.short_keys);
     name_map_clear(&feed.waits);
     name_map_clear(&feed.peer_names);
     free(feed.path);
-    feed.incidents = feed.changes = NULL;
     feed.path = NULL;
 }
