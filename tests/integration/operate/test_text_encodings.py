@@ -1,6 +1,7 @@
 """Every kind of text file is UTF-8. Another encoding is refused with its line, and what was stored stays."""
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -68,6 +69,30 @@ def test_check_names_a_stored_secret_in_utf_16_or_says_that_it_cannot_look(tmp_p
         result = subprocess.run([*unprivileged, binary(), *words], capture_output=True, text=True, timeout=60)
         (b.data_dir / "configs").chmod(0o700)
         assert f"the settings stored in {b.data_dir} are not checked" in result.stdout
+
+
+def test_the_check_of_the_chart_names_a_stored_secret_in_utf_16_and_no_other_stored_fault(tmp_path):
+    for folder in "etc", "run", "data/configs":
+        (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / "etc/emqx.conf").write_text("profile = legacy\n")
+    script = (Path(__file__).parents[3] / "conf/deploy/helm/mainspring/files/check.sh").read_text()
+    for path, here in (("/tmp/check", tmp_path / "empty"), ("/opt/emqx", tmp_path), ("mainspring check", f"{binary()} check"),
+                       ("/etc/mainspring/mainspring.conf", tmp_path / "run/emqx.conf")):
+        script = script.replace(path, str(here))
+    stored = 'authentication = [{ mechanism = jwt, algorithm = hmac-based, secret = "file://FILE" }]'
+    (tmp_path / "data/configs/cluster.hocon").write_text(saved(tmp_path, stored, b"s" * 40))
+
+    def passes(revision):
+        result = subprocess.run(["sh", "-c", script, "check.sh", revision, "bundle"], capture_output=True, text=True, timeout=60)
+        assert result.returncode == 0, result
+        return "failed_the_check" not in (tmp_path / "run/emqx.conf").read_text(), result.stdout
+
+    assert passes("1")[0]
+    saved(tmp_path, "", ("s" * 40).encode("utf-16"))
+    has_passed, output = passes("2")
+    assert not has_passed and f"{tmp_path}/saved: line 1 is not UTF-8" in output
+    (tmp_path / "saved").unlink()
+    assert passes("2")[0]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252"])
