@@ -1,12 +1,19 @@
 /* cluster.c - the commands about nodes. */
 #include <stdlib.h>
 
-#include "broker/core/peers/node_departure.h"
 #include "broker/ctl/command.h"
 #include "broker/ctl/doctor.h"
-#include "broker/inspect/inspect.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { REMOVAL_S = 30, REMOVAL_WITH_WAIT_S = 600, TIMEOUT_MAX_S = 1000000 };
+
+json_t *ctl_nodes(const struct ctl_request *r)
+{
+    json_t *nodes;
+
+    (void)ctl_rest_get(r, false, &nodes, "/ctl/nodes");
+    return nodes;
+}
 
 /* [a,b] of those that run, or do not, in Erlang's way or JSON's. */
 static json_t *names(const json_t *nodes, bool running)
@@ -36,7 +43,7 @@ static void print_names(struct buffer *out, const char *key, json_t *list)
 
 void ctl_cluster_status(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *nodes = inspect_nodes(r->broker);
+    json_t *nodes = ctl_nodes(r);
 
     if (r->json) {
         ctl_print_json(reply, json_pack("{s:o, s:o}", "running_nodes", names(nodes, true), "stopped_nodes", names(nodes, false)));
@@ -129,7 +136,7 @@ void ctl_print_nodes(const struct ctl_request *r, struct ctl_reply *reply, json_
 
 void ctl_cluster_nodes(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    ctl_print_nodes(r, reply, inspect_nodes(r->broker));
+    ctl_print_nodes(r, reply, ctl_nodes(r));
 }
 
 void ctl_cluster_join(const struct ctl_request *r, struct ctl_reply *reply)
@@ -184,7 +191,7 @@ static bool read_removal_options(const struct ctl_request *r, size_t first, stru
 
 static void fail_unknown_node(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *nodes = inspect_nodes(r->broker);
+    json_t *nodes = ctl_nodes(r);
 
     buffer_printf(&reply->text, "Error: there is no such node in the cluster");
     print_members(&reply->text, nodes, false, ". Its nodes are ");
@@ -192,11 +199,11 @@ static void fail_unknown_node(const struct ctl_request *r, struct ctl_reply *rep
     json_decref(nodes);
 }
 
-static void print_stop_refusal(const struct ctl_request *r, struct buffer *out, const char *name, struct view why)
+static void print_stop_refusal(const struct ctl_request *r, struct buffer *out, const char *name, const char *why)
 {
-    json_t *nodes = inspect_nodes(r->broker);
+    json_t *nodes = ctl_nodes(r);
 
-    buffer_printf(out, "Node %s cannot stop safely: %.*s", name, VIEW_ARG(why));
+    buffer_printf(out, "Node %s cannot stop safely: %s", name, why);
     print_members(out, nodes, true, ".\nFirst start or reconnect ");
     buffer_printf(out, ".\n");
     json_decref(nodes);
@@ -205,31 +212,34 @@ static void print_stop_refusal(const struct ctl_request *r, struct buffer *out, 
 static void remove_node(const struct ctl_request *r, struct ctl_reply *reply, const char *name, size_t first_option,
                         const char *done)
 {
+    bool                   is_self = strcmp(name, r->broker->node_name) == 0;
     struct removal_options o;
-    struct buffer          why;
-    enum status            st;
+    json_t                *answer;
+    char                  *node;
+    int                    status;
 
     if (!read_removal_options(r, first_option, reply, &o))
         return;
-    buffer_init(&why);
-    st = departure_remove_node(r->broker, name, o.timeout_s * 1000, o.waits && strcmp(name, r->broker->node_name) == 0,
-                               &why);
-    if (st == ST_OK) {
+    node = ctl_escaped(name);
+    status = ctl_rest_status(r, &answer, "DELETE", NULL, "/cluster/%s/force_leave?wait_ms=%llu&queues=%s", node,
+                             (unsigned long long)o.timeout_s * 1000, o.waits && is_self ? "true" : "false");
+    if (status == 200) {
         buffer_printf(&reply->text, "%s\n", done);
-        if (buffer_len(&why) > 0)
-            buffer_printf(&reply->text, "Warning: %.*s.\n", VIEW_ARG(buffer_view(&why)));
+        if (*json_text_at(answer, "warning"))
+            buffer_printf(&reply->text, "Warning: %s.\n", json_text_at(answer, "warning"));
         ctl_cluster_status(r, reply);
-        if (!r->json && strcmp(name, r->broker->node_name) == 0)
+        if (!r->json && is_self)
             buffer_printf(&reply->text, "This node serves no clients any more. %s\n",
                           o.waits ? "Stop it now."
                                   : "Repeat the command with --wait for its action queues, then stop it.");
-    } else if (st == ST_NOT_FOUND) {
+    } else if (status == 404) {
         ctl_fail(reply, "Error: there is no such node in a cluster of this one");
     } else {
-        buffer_printf(&reply->text, "Error: the node is not removed: %.*s.\n", VIEW_ARG(buffer_view(&why)));
-        reply->exit_code = 1;
+        buffer_printf(&reply->text, "Error: %s", json_text_at(answer, "message"));
+        ctl_fail(reply, ".");
     }
-    buffer_fini(&why);
+    json_decref(answer);
+    free(node);
 }
 
 void ctl_cluster_leave(const struct ctl_request *r, struct ctl_reply *reply)
@@ -245,26 +255,29 @@ void ctl_cluster_force_leave(const struct ctl_request *r, struct ctl_reply *repl
 void ctl_cluster_can_stop(const struct ctl_request *r, struct ctl_reply *reply)
 {
     bool                   is_named = r->arg_count > 0 && r->args[0][0] != '-';
-    const char            *name = is_named ? r->args[0] : r->broker->node_name;
+    const char            *name = is_named ? r->args[0] : r->broker->node_name, *why;
     struct removal_options o;
-    struct buffer          why;
-    enum status            st;
+    json_t                *answer;
+    char                  *node;
+    int                    status;
 
     if (!read_removal_options(r, is_named, reply, &o))
         return;
-    buffer_init(&why);
-    st = departure_can_stop(r->broker, name, r->arg_count > is_named ? o.timeout_s * 1000 : 0, &why);
-    if (st == ST_NOT_FOUND)
+    node = ctl_escaped(name);
+    status = ctl_rest_get(r, false, &answer, "/cluster/%s/can_stop?wait_ms=%llu", node,
+                          (unsigned long long)(r->arg_count > is_named ? o.timeout_s * 1000 : 0));
+    why = json_text_at(answer, "reason");
+    reply->exit_code = !json_is_true(json_object_get(answer, "can_stop"));
+    if (status != 200)
         fail_unknown_node(r, reply);
     else if (r->json)
-        ctl_print_json(reply, json_pack("{s:s, s:b, s:o}", "node", name, "can_stop", st == ST_OK, "reason",
-                                        json_sprintf("%.*s", VIEW_ARG(buffer_view(&why)))));
-    else if (st == ST_OK && buffer_len(&why) > 0)
-        buffer_printf(&reply->text, "Node %s can stop.\nWarning: %.*s.\n", name, VIEW_ARG(buffer_view(&why)));
-    else if (st == ST_OK)
-        buffer_printf(&reply->text, "Node %s can stop.\n", name);
+        ctl_print_json(reply, json_incref(answer));
+    else if (reply->exit_code != 0)
+        print_stop_refusal(r, &reply->text, name, why);
+    else if (*why)
+        buffer_printf(&reply->text, "Node %s can stop.\nWarning: %s.\n", name, why);
     else
-        print_stop_refusal(r, &reply->text, name, buffer_view(&why));
-    reply->exit_code = st != ST_OK;
-    buffer_fini(&why);
+        buffer_printf(&reply->text, "Node %s can stop.\n", name);
+    json_decref(answer);
+    free(node);
 }

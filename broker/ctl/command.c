@@ -177,7 +177,7 @@ static void print_numbers(const struct ctl_request *r, struct ctl_reply *reply, 
 /* The first line and the exit code say only that the node runs, as EMQX's do. */
 static void run_status(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *nodes = inspect_nodes(r->broker), *findings = json_array();
+    json_t *nodes = ctl_nodes(r), *findings = json_array();
     json_t *problem;
 
     doctor_cluster(findings, nodes);
@@ -344,7 +344,7 @@ static const struct ctl_command commands[] = {
     { "listeners start",    "<type:name>", "Start accepting connections",            1, 1, false, ctl_listeners_start },
     { "listeners stop",     "<type:name>", "Stop accepting connections; clients stay connected", 1, 1, false, ctl_listeners_stop },
     { "listeners restart",  "<type:name>", "Reopen a listener and disconnect its clients", 1, 1, false, ctl_listeners_restart },
-    { "listeners enable",   "<type:name> true|false", "Start or stop a listener, persistently", 2, 2, true, ctl_listeners_enable },
+    { "listeners enable",   "<type:name> true|false", "Start or stop a listener, persistently", 2, 2, false, ctl_listeners_enable },
     { "conf show",          "[<key>]",     "Show a setting or section, or all changed settings", 0, 1, true, ctl_conf_show },
     { "conf show_keys",     "",            "List the top-level sections",            0, 0, true,  ctl_conf_show_keys },
     { "conf diff",          "",            "Show settings defined in several places, and which wins", 0, 0, true, ctl_conf_diff },
@@ -507,7 +507,7 @@ static const struct ctl_command commands[] = {
     { "data backup",        "<path>",      "Back up the store of the running node",     1, 1, false, ctl_data_backup },
     { "data export",        "[<path> | --dir <folder> | [--root-keys a,b] [--table-sets a,b]]",      "Export sessions, retained messages and tables as text", 0, 4, false, ctl_data_export },
     { "data import",        "[--dry-run] [--overwrite] [--tables-only] [--leave-out <name>,...] <path>", "Import an export of Mainspring or EMQX, or EMQX's lists of sessions", 1, 15, false, ctl_data_import },
-    { "data backlogs",      "",            "List the largest durable backlogs on this node, with size and age", 0, 0, true, ctl_data_backlogs },
+    { "data backlogs",      "",            "List the largest durable backlogs on this node, with size and age", 0, 0, false, ctl_data_backlogs },
     { "data rotate_key",    "",            "Encrypt later writes with a new data key", 0, 0, false, ctl_data_rotate_key },
     { "backup",             "<path>",      "Alias of data backup",          1, 1, false, ctl_data_backup },
 };

@@ -42,6 +42,8 @@ void ctl_cluster_status(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_cluster_nodes(const struct ctl_request *r, struct ctl_reply *reply);
 /* Takes over a document of inspect_nodes(). */
 void ctl_print_nodes(const struct ctl_request *r, struct ctl_reply *reply, json_t *nodes);
+/* The members, as inspect_nodes() describes them. The caller owns the document. */
+MUST_USE json_t *ctl_nodes(const struct ctl_request *r);
 void ctl_cluster_can_stop(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_cluster_raise_level(const struct ctl_request *r, struct ctl_reply *reply);
 void ctl_cluster_join(const struct ctl_request *r, struct ctl_reply *reply);

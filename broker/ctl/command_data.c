@@ -8,7 +8,6 @@
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/import/import.h"
 #include "broker/backup/node_backup.h"
-#include "broker/core/durable/backlogs.h"
 #include "broker/ctl/command.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -232,7 +231,10 @@ static void backlog_line(struct buffer *out, json_t *row)
 
 void ctl_data_backlogs(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    ctl_print_rows(r, reply, json_pack("{s:o}", "data", backlogs_list(r->broker)), "No backlogs.", backlog_line);
+    json_t *rows;
+
+    (void)ctl_rest_get(r, true, &rows, "/monitor/backlogs");
+    ctl_print_rows(r, reply, json_pack("{s:o}", "data", rows), "No backlogs.", backlog_line);
 }
 
 void ctl_data_rotate_key(const struct ctl_request *r, struct ctl_reply *reply)

@@ -112,7 +112,7 @@ void ctl_doctor(const struct ctl_request *r, struct ctl_reply *reply)
         add_allow_all(findings, buffer_view(&allow_all));
     buffer_fini(&allow_all);
     alarms_each(true, add_alarm, findings);
-    nodes = inspect_nodes(r->broker);
+    nodes = ctl_nodes(r);
     doctor_cluster(findings, nodes);
     json_decref(nodes);
     if (ctl_rest_get(r, false, &level, "/cluster/feature_level") == 200)

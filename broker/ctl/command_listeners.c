@@ -1,7 +1,6 @@
 /* command_listeners.c - the commands about listeners. */
 #include <stdlib.h>
 
-#include "broker/admin/settings/settings.h"
 #include "broker/ctl/command.h"
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/cluster_file.h"
@@ -76,34 +75,29 @@ void ctl_listeners_restart(const struct ctl_request *r, struct ctl_reply *reply)
 void ctl_listeners_enable(const struct ctl_request *r, struct ctl_reply *reply)
 {
     enum conf_listener_type type;
-    const char             *name;
-    json_t                 *all, *errors, *why;
-    char                   *text;
-    const char             *key;
-    enum status             st;
+    const char             *name, *key;
+    json_t                 *answer, *why;
+    char                   *id;
+    int                     status;
 
     if (!conf_listener_parse(r->args[0], &type, &name) ||
         (strcmp(r->args[1], "true") != 0 && strcmp(r->args[1], "false") != 0)) {
         ctl_fail(reply, "Usage: listeners enable <type:name> true|false");
         return;
     }
-    all = json_pack("{s:{s:{s:{s:b}}}}", "listeners", conf_listener_type_name(type), name, "enable", r->args[1][0] == 't');
-    text = json_dumps(all, JSON_COMPACT);
-    errors = json_object();
-    st = settings_apply(r->admin, &(struct conf_change){ .text = view_of(text) }, errors);
-    json_object_foreach(errors, key, why)
+    id = ctl_escaped(r->args[0]);
+    status = ctl_rest_status(r, &answer, "PUT", json_pack("{s:b}", "enable", r->args[1][0] == 't'), "/ctl/listeners/%s", id);
+    json_object_foreach(json_object_get(answer, "message"), key, why)
         buffer_printf(&reply->text, "%s: %s\n", key, json_string_value(why));
-    if (st == ST_OK)
+    if (status == 200)
         buffer_printf(&reply->text, "Updated 'enable' to: '%s' successfully.\n", r->args[1]);
     else
         ctl_fail(reply, "Error: nothing was changed.");
-    /* The setting was false already if `listeners start` has opened the listener. */
-    if (st == ST_OK && r->args[1][0] == 'f' && broker_listener_stop(r->broker, type, name) == ST_OK)
+    if (json_is_true(json_object_get(answer, "was_started")))
         buffer_printf(&reply->text,
                       "Warning: it was started with `listeners start`. Its clients stay connected, and other nodes "
                       "need `listeners stop %s --here`.\n",
                       r->args[0]);
-    json_decref(errors);
-    free(text);
-    json_decref(all);
+    json_decref(answer);
+    free(id);
 }

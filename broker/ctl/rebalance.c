@@ -4,7 +4,6 @@
 #include "broker/core/peers/node_departure.h"
 #include "broker/ctl/command.h"
 #include "broker/feature/rebalance.h"
-#include "broker/inspect/inspect.h"
 #include "broker/lib/expr/json_text.h"
 
 /* ---- options ---- */
@@ -126,7 +125,7 @@ static bool start_on_node(const struct ctl_request *r, struct ctl_reply *reply, 
 /* What nodes that are to be balanced do, each of them does by itself. */
 static bool start_all(const struct ctl_request *r, struct ctl_reply *reply, json_t *given)
 {
-    json_t *nodes = inspect_nodes(r->broker), *row;
+    json_t *nodes = ctl_nodes(r), *row;
     bool    is_started = true;
     size_t  i;
 
@@ -249,13 +248,15 @@ static void print_status(struct buffer *out, const json_t *status)
 
 void ctl_rebalance_node_status(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *status = rebalance_status(r->broker, r->arg_count ? r->args[0] : r->broker->node_name);
+    char   *node = ctl_escaped(r->arg_count ? r->args[0] : "");
+    json_t *status = NULL;
 
-    if (r->json)
+    if (ctl_rest(r, reply, &status, "GET", NULL, "/load_rebalance/status?node=%s", node) && r->json)
         ctl_print_json(reply, json_incref(status));
-    else
+    else if (status)
         print_status(&reply->text, status);
     json_decref(status);
+    free(node);
 }
 
 void ctl_rebalance_status(const struct ctl_request *r, struct ctl_reply *reply)

@@ -3,11 +3,11 @@
  *
  *   "t-" topic  →  deleted6 written6 publisher8    `written` is this broker's store time, and orders the eviction
  */
-#include "bridge/federation/peer.h"
 #include "bridge/federation/retained/retained_tombstones.h"
 
 #include <stdlib.h>
 
+#include "bridge/federation/peer.h"
 #include "broker/core/broker.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"

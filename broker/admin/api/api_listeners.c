@@ -198,6 +198,36 @@ static void start(struct call *c) { act(c, "start", broker_listener_start); }
 static void stop(struct call *c) { act(c, "stop", broker_listener_stop); }
 static void restart(struct call *c) { act(c, "restart", broker_listener_restart); }
 
+static enum status apply_enable(struct call *c, enum conf_listener_type type, const char *name, bool enable,
+                                json_t *errors)
+{
+    json_t     *all = json_pack("{s:{s:{s:{s:b}}}}", "listeners", conf_listener_type_name(type), name, "enable", enable);
+    char       *text = json_dumps(all, JSON_COMPACT);
+    enum status st = text ? settings_apply(c->admin, &(struct conf_change){ .text = view_of(text) }, errors) : ST_INVALID;
+
+    free(text);
+    json_decref(all);
+    return st;
+}
+
+static void set_enable(struct call *c)
+{
+    bool                    enable = json_is_true(json_object_get(c->body, "enable"));
+    json_t                 *errors = json_object();
+    enum conf_listener_type type;
+    const char             *name;
+
+    if (!conf_listener_parse(c->path[0].p, &type, &name))
+        reply_not_found(c, c->path[0].p);
+    else if (apply_enable(c, type, name, enable, errors) != ST_OK)
+        reply_json(c, 400, json_pack("{s:s, s:O}", "code", "BAD_REQUEST", "message", errors));
+    else /* the setting was false already if `listeners start` has opened the listener */
+        reply_json(c, 200, json_pack("{s:b}", "was_started", !enable && broker_listener_stop(c->broker, type, name) == ST_OK));
+    json_decref(errors);
+}
+
+void api_listener_enable(struct call *c) { settings_change(c, set_enable); }
+
 /* Stores `enable` for all nodes, as EMQX does, so that a stopped listener stays stopped after a restart. The
  * configuration file and the environment overrule what is stored; then the action holds until the node ends. */
 static void store_enable(struct call *c, bool enable)
@@ -205,25 +235,20 @@ static void store_enable(struct call *c, bool enable)
     const struct conf_listener *l;
     enum conf_listener_type     type;
     const char                 *name;
-    json_t                     *all, *errors;
-    char                       *text;
+    json_t                     *errors;
     enum status                 st;
 
     l = conf_listener_parse(c->path[0].p, &type, &name) ? conf_listener_find(c->conf, type, name) : NULL;
     if (!l || l->enable == enable)
         return;
-    all = json_pack("{s:{s:{s:{s:b}}}}", "listeners", conf_listener_type_name(type), name, "enable", enable);
-    text = json_dumps(all, JSON_COMPACT);
     errors = json_object();
-    st = settings_apply(c->admin, &(struct conf_change){ .text = view_of(text) }, errors);
+    st = apply_enable(c, type, name, enable, errors);
     if (st == ST_INVALID)
         log_warn(NULL, "listener_state_not_stored listener=%s enable=%s reason=\"%s\"", c->path[0].p,
                  enable ? "true" : "false", json_string_value(json_object_iter_value(json_object_iter(errors))));
     else if (st != ST_OK)
         reply_status(c, st, "settings");
     json_decref(errors);
-    free(text);
-    json_decref(all);
 }
 
 static void store_enabled(struct call *c) { store_enable(c, true); }

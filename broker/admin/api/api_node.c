@@ -131,20 +131,25 @@ void api_node(struct call *c)
         reply_json(c, 200, node_row(c));
 }
 
+/* `ctl` says how long to wait and whether also for the action queues, and gets the warning. */
 void api_cluster_force_leave(struct call *c)
 {
     enum { WAIT_MS = 30000 };
-    struct buffer why;
-    enum status   st;
+    bool          is_ctl = c->request->command != NULL;
+    uint64_t      wait_ms = is_ctl ? call_query_number(c, "wait_ms", WAIT_MS) : WAIT_MS;
+    bool          awaits_queues = is_ctl && call_query_has(c, "queues", VIEW("true"));
+    struct buffer why = { 0 };
+    enum status   st = departure_remove_node(c->broker, c->path[0].p, wait_ms, awaits_queues, &why);
 
-    buffer_init(&why);
-    st = departure_remove_node(c->broker, c->path[0].p, WAIT_MS, false, &why);
-    if (st == ST_OK)
+    if (st == ST_OK && is_ctl)
+        reply_json(c, 200, json_pack("{s:o}", "warning", json_text(buffer_view(&why))));
+    else if (st == ST_OK)
         reply_nothing(c);
     else if (st == ST_NOT_FOUND)
-        reply_error(c, 400, "BAD_REQUEST", "No such node in the cluster");
+        reply_error(c, is_ctl ? 404 : 400, "BAD_REQUEST", "No such node in the cluster");
     else
-        reply_error(c, 400, "BAD_REQUEST", "The node is not removed: %.*s", VIEW_ARG(buffer_view(&why)));
+        reply_error(c, 400, "BAD_REQUEST", "%s node is not removed: %.*s", is_ctl ? "the" : "The",
+                    VIEW_ARG(buffer_view(&why)));
     buffer_fini(&why);
 }
 

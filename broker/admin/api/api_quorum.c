@@ -3,6 +3,16 @@
 #include "broker/core/peers/node_departure.h"
 #include "broker/inspect/inspect.h"
 
+void api_members(struct call *c)
+{
+    json_t *nodes = inspect_nodes(c->broker);
+
+    if (nodes)
+        reply_json(c, 200, nodes);
+    else
+        api_no_answer(c);
+}
+
 void api_cluster_quorum(struct call *c)
 {
     json_t    *nodes = inspect_nodes(c->broker);
@@ -18,11 +28,10 @@ void api_cluster_quorum(struct call *c)
 
 void api_cluster_can_stop(struct call *c)
 {
-    struct buffer why;
-    enum status   st;
+    uint64_t      wait_ms = c->request->command ? call_query_number(c, "wait_ms", 0) : 0;
+    struct buffer why = { 0 };
+    enum status   st = departure_can_stop(c->broker, c->path[0].p, wait_ms, &why);
 
-    buffer_init(&why);
-    st = departure_can_stop(c->broker, c->path[0].p, 0, &why);
     if (st == ST_NOT_FOUND)
         reply_error(c, 404, "NOT_FOUND", "Node not found: %s", c->path[0].p);
     else

@@ -22,7 +22,9 @@ void api_availability(struct call *c)
 
 void api_rebalance_status(struct call *c)
 {
-    reply_json(c, 200, rebalance_status(c->broker, c->broker->node_name));
+    const char *node = c->request->command ? call_query(c, "node").p : NULL;
+
+    reply_json(c, 200, rebalance_status(c->broker, node && *node ? node : c->broker->node_name));
 }
 
 void api_eviction_status(struct call *c)
