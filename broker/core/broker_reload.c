@@ -48,11 +48,13 @@ static void log_inner_keys(const char *key, const struct conf_value *before, con
     for (uint32_t i = 0; i < before->count + after->count; i++) {
         bool        is_old = i < before->count;
         const char *key_name = is_old ? before->keys[i] : after->keys[i - before->count];
-        struct view name = { key_name, strlen(key_name) };
+        const struct conf_value *old = is_old ? before->items[i] : conf_value_get(before, view_of(key_name));
+        const struct conf_value *new = is_old || !old ? conf_value_get(after, view_of(key_name)) : old;
 
+        if (old == new)    /* the snapshots share it, or it was handled among the old keys */
+            continue;
         (void)snprintf(inner, sizeof(inner), "%.300s.%.200s", key, key_name);
-        if (is_old || !conf_value_get(before, name))
-            log_inner_keys(inner, conf_value_get(before, name), conf_value_get(after, name), applies);
+        log_inner_keys(inner, old, new, applies);
     }
 }
 

@@ -1,5 +1,6 @@
 """Actions share threads, none waits for the target of another, and a change of one leaves the others alone."""
 import os
+import re
 import threading
 
 from support.mqtt.durable_steps import send
@@ -68,6 +69,8 @@ def test_actions_that_change_one_by_one_are_the_same_on_each_node_and_after_a_re
         assert api.put("/actions/http:a", settings("/changed")).status == 200
         assert api.put("/actions/http:c", {**settings("/c"), "connector": "none"}).status == 400
         assert api.put("/actions/http:c", {**settings("/c"), "parameters": {"method": "send"}}).status == 400
+        logged = [key for key in re.findall(r"setting_changed key=(\S+)", cluster[0].log_text()) if not key.endswith("_at")]
+        assert logged[-4:] == ["actions.http.d", "rule_engine.rules.r", "actions.http.b", "actions.http.a.parameters.path"]
         expected = actions_of(cluster[0])
         assert sorted(expected) == [("a", "/changed"), ("c", "/c"), ("d", "/d")]
         cluster[2].restart()
