@@ -36,7 +36,7 @@ void fed_parts_cut(struct fed_link *l, enum lane lane, struct lane_reading *read
     struct cursor              c = cursor_of(reading->records);
     struct lane_record         r;
 
-    while (fed_link_can(l, FED_CAN_PARTS) && lane_record_next(&c, &r)) {
+    while (lane_record_next(&c, &r)) {
         size_t before = (size_t)(r.encoded.p - reading->records.p);
 
         if (before == 0 && reading->first == parts->seq) {

@@ -285,7 +285,7 @@ static struct view sendable_records(const struct fed_link *l, struct view record
 }
 
 /* Decides what becomes of a record on the link. The receiver needs an expired retained message to delete the one before it. */
-static void choose_form(const struct fed_link *l, struct lane_record *r, uint64_t seq, uint64_t from, uint64_t now_ms)
+static void choose_form(struct lane_record *r, uint64_t seq, uint64_t from, uint64_t now_ms)
 {
     uint64_t end = seq + lane_record_span(r);
 
@@ -294,8 +294,6 @@ static void choose_form(const struct fed_link *l, struct lane_record *r, uint64_
         r->gap.count = end - from;
     } else if (r->deadline_ms && r->deadline_ms <= now_ms && !r->retain) {
         r->gap = lane_gap_of(r, GAP_EXPIRED);
-    } else if (r->parts_bytes && !fed_link_can(l, FED_CAN_PARTS)) {
-        r->gap = lane_gap_of(r, GAP_TOO_LARGE);
     }
 }
 
@@ -317,7 +315,7 @@ static void select_records(struct fed_link *l, enum lane lane, const struct lane
 
     for (uint64_t seq = reading->first, end; lane_record_next(&c, &r); seq = end) {
         end = seq + lane_record_span(&r);
-        choose_form(l, &r, seq, out->next, now_ms);
+        choose_form(&r, seq, out->next, now_ms);
         flight->newest_ms = max_u64(flight->newest_ms, r.gap.count ? r.gap.to_ms : r.time_ms);
         if (!r.gap.count) {
             count_sent(r.qos);
