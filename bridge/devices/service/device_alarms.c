@@ -3,6 +3,7 @@
 
 #include "bridge/devices/service/records.h"
 #include "bridge/devices/service/summary.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -132,8 +133,9 @@ static void set_alarm(struct live_device *d, unsigned i, const char *text)
 static bool is_being_tried(const struct live_device *d)
 {
     struct device_status s = summary_status_of(d);
+    bool                 is_giving_up = !service_reads(d) && strcmp(s.owner.node, service.broker->node_name) == 0;
 
-    return !s.is_known || s.state == DEVICE_CONNECTING;
+    return is_giving_up || !s.is_known || s.state == DEVICE_CONNECTING;
 }
 
 void device_alarms_update(struct live_device *d, uint64_t now_ms)
