@@ -133,11 +133,13 @@ static bool asks_for_rebirth(const struct value *metrics)
 }
 
 /* Its metrics; NULL: the evaluation says why not. */
-static const struct value *decode_command(struct eval *e, struct view bytes, struct value *payload)
+static const struct value *decode_command(struct eval *e, struct view bytes, bool is_retained, struct value *payload)
 {
     const struct value *metrics = NULL;
 
-    if (bytes.len > PAYLOAD_MAX)
+    if (is_retained) /* [tck-id-payloads-dcmd-retain] */
+        (void)eval_fail(e, "it is retained");
+    else if (bytes.len > PAYLOAD_MAX)
         (void)eval_fail(e, "it is larger than 64 KB");
     else if (sparkplug_read_payload(e, bytes, payload))
         metrics = map_find(payload, VIEW("metrics"));
@@ -147,7 +149,7 @@ static const struct value *decode_command(struct eval *e, struct view bytes, str
 }
 
 /* A DCMD has no id. At QoS 0, which [tck-id-payloads-dcmd-qos] demands, nothing repeats it, so equal ones are separate
- * commands. At a higher QoS, equal bytes with a timestamp are a repetition. */
+ * commands. At a higher QoS, equal bytes are a repetition, so it must have a timestamp [tck-id-payloads-dcmd-timestamp]. */
 static void submit_command(struct eval *e, struct command *c, const struct value *payload, struct view bytes,
                            uint8_t qos)
 {
@@ -155,56 +157,62 @@ static void submit_command(struct eval *e, struct command *c, const struct value
     int64_t             timestamp = integer_at(payload, VIEW("timestamp"), 0);
     bool                is_dated = timestamp > 0 && timestamp < INT64_MAX - LIFE_MS;
 
-    c->id = qos > 0 && is_dated ? stable_hash(bytes) : random_u64();
+    if (qos > 0 && !is_dated) {
+        (void)eval_fail(e, "at QoS 1 or 2 it needs a timestamp, or it could be written twice");
+        return;
+    }
+    c->id = qos > 0 ? stable_hash(bytes) : random_u64();
     c->made_ms = is_dated ? timestamp : (int64_t)clock_unix_ms();
     for (size_t i = 0; i < metrics->count && submit_metric(e, c, &metrics->items[i], i); i++)
         ;
 }
 
 void edge_command_receive(struct worker *w, struct publish_request *r, struct view topic, struct view payload,
-                          uint8_t qos)
+                          uint8_t qos, bool is_retained)
 {
     json_t             *device = find_device(w->conf, topic);
     struct command      c = { .worker = w, .request = r, .tags = cursor_of(json_string_view(device)) };
-    struct buffer       node_topic = { 0 };
-    const struct value *metrics;
+    struct buffer       node_topic = { 0 }, device_prefix = { 0 };
+    const struct value *metrics = NULL;
     struct value        decoded;
     struct eval         e;
     char                error[200];
 
     edge_topic(w->conf, "NCMD", NULL, &node_topic);
+    edge_topic(w->conf, "DCMD", "", &device_prefix);
     eval_begin(&e, error, sizeof(error));
-    if (!device && !view_eq(topic, buffer_view(&node_topic)))
-        goto out;
-    metrics = decode_command(&e, payload, &decoded);
-    if (!metrics) {
-        log_limited(LOG_WARN, NULL, "sparkplug_command_invalid topic=\"%.*s\" reason=\"%s\"", VIEW_ARG(topic), error);
-    } else if (device) {
+    if (device || view_eq(topic, buffer_view(&node_topic)))
+        metrics = decode_command(&e, payload, is_retained, &decoded);
+    else if (view_starts_with(topic, buffer_view(&device_prefix)))
+        (void)eval_fail(&e, "there is no such device");
+    if (metrics && device) {
         publish_count_receiver(r);
         c.device_topic = read_le_view(&c.tags, 2);
         submit_command(&e, &c, &decoded, payload, qos);
-    } else if (asks_for_rebirth(metrics)) {
+    } else if (metrics && asks_for_rebirth(metrics)) {
         publish_count_receiver(r);
         reporter_request_rebirth();
     }
-out:
+    if (e.status != ST_OK)
+        log_limited(LOG_WARN, NULL, "sparkplug_command_invalid topic=\"%.*s\" reason=\"%s\"", VIEW_ARG(topic), error);
     eval_end(&e);
     buffer_fini(&node_topic);
+    buffer_fini(&device_prefix);
     json_decref(device);
 }
 
-/* A retained command [tck-id-payloads-dcmd-retain] is not executed. */
+/* An empty message may delete a retained one. */
 static bool may_be_local_command(const struct worker *w, const struct publish_request *r, const struct message *m)
 {
     return UNLIKELY(w->conf->sparkplug.edge_node != NULL) && view_starts_with(message_topic(m), VIEW("spBv1.0/")) &&
-           !(m->flags & MESSAGE_RETAIN) && !(r && r->origin == ORIGIN_DEVICE) && *edge_setting(w->conf, "node") &&
+           m->payload_len > 0 && !(r && r->origin == ORIGIN_DEVICE) && *edge_setting(w->conf, "node") &&
            !*edge_setting(w->conf, "connector");
 }
 
 bool edge_command_on_published(struct worker *w, struct publish_request *r, struct message *m)
 {
     if (may_be_local_command(w, r, m))
-        edge_command_receive(w, r, message_topic(m), message_payload(m), m->qos);
+        edge_command_receive(w, r, message_topic(m), message_payload(m), m->qos, m->flags & MESSAGE_RETAIN);
     return true;
 }
 
@@ -214,8 +222,8 @@ bool edge_command_intercept_denied(struct worker *w, struct publish_request *r, 
     struct cursor entry = cursor_of(json_string_view(device));
     bool          is_denied = device && intake_denies(w, r, read_le_view(&entry, 2));
 
-    if (is_denied && !(r && r->again))
-        edge_command_receive(w, r, message_topic(m), message_payload(m), m->qos);
+    if (is_denied && !(r && r->again)) /* whatever its flags, it is answered and audited as denied */
+        edge_command_receive(w, r, message_topic(m), message_payload(m), 0, false);
     json_decref(device);
     return is_denied;
 }

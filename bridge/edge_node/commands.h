@@ -8,7 +8,7 @@
 
 /* `r` names the sender, and may be NULL. A message on any other topic is ignored. */
 void edge_command_receive(struct worker *w, struct publish_request *r, struct view topic, struct view payload,
-                          uint8_t qos);
+                          uint8_t qos, bool is_retained);
 /* Hooks for an edge node without a connector. As on TOPIC/cmd, a denied command is not routed. */
 bool edge_command_on_published(struct worker *w, struct publish_request *r, struct message *m);
 bool edge_command_intercept_denied(struct worker *w, struct publish_request *r, struct message *m);

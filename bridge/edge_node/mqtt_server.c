@@ -10,12 +10,17 @@
 #include "bridge/edge_node/settings.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/feed/retained_reader.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
 
-enum { PACKETS_PER_POLL = 100, PUBLISH_HEADER_MAX = 10 };
+enum {
+    PACKETS_PER_POLL = 100,
+    PUBLISH_HEADER_MAX = 10,
+    HOST_WILL_MS = 15000, /* the will of a failed node's client has come by then */
+};
 
 struct edge_server {
     const struct connector_place *place;
@@ -23,6 +28,12 @@ struct edge_server {
     struct tls_files              tls;
     struct buffer                 death_topic, death, state_topic;
     bool                          is_subscribed;
+
+    /* Only on this broker. */
+    bool     has_polled;
+    bool     watches_host;
+    uint64_t host_site;   /* of reporter_find_client() */
+    uint64_t will_due_ms; /* an absent host is awaited until then */
 };
 
 /* A STATE that is older than the last one does not count [tck-id-message-flow-edge-node-birth-publish-phid-wait-timestamp]
@@ -35,7 +46,12 @@ static void read_state(struct view payload, struct host_state *host)
     if (!json_is_boolean(online) || !json_is_integer(timestamp))
         log_limited(LOG_WARN, NULL, "sparkplug_state_invalid reason=\"it must be JSON with online and timestamp\"");
     else if (json_integer_value(timestamp) >= host->timestamp)
-        *host = (struct host_state){ json_is_true(online), json_integer_value(timestamp) };
+        *host = (struct host_state){ .is_online = json_is_true(online), .timestamp = json_integer_value(timestamp) };
+    else if (json_is_true(online))
+        log_limited(
+            LOG_WARN, NULL,
+            "sparkplug_state_invalid reason=\"its timestamp is older than the last one, %lld; check the host's clock\"",
+            (long long)host->timestamp);
     json_decref(state);
 }
 
@@ -89,10 +105,29 @@ static void seek_on_worker(UNUSED struct worker *w, void *state)
         hook_retained_may_be_on_disk(s->topic, &s->may_be_on_disk);
 }
 
+/* The STATE outlives a host's connection to a failed node, until its will comes. If none comes, the STATE's sender was not the
+ * host's own connection, but for example a link, and only the STATE counts. */
+static bool is_host_unready(struct edge_server *s, const struct message *state)
+{
+    struct view          username, client_id = message_sender(state, &username);
+    enum client_presence presence;
+
+    if (!s->watches_host || client_id.len == 0)
+        return false;
+    presence = reporter_find_client(client_id, &s->host_site);
+    if (presence != CLIENT_ABSENT) {
+        s->will_due_ms = clock_monotonic_ms() + HOST_WILL_MS;
+        return presence == CLIENT_SLOW;
+    }
+    s->watches_host = clock_monotonic_ms() < s->will_due_ms;
+    return s->watches_host;
+}
+
 /* Every node has the retained STATE, wherever the host is connected. */
-static void poll_retained_state(const struct edge_server *s, struct host_state *host)
+static void poll_retained_state(struct edge_server *s, struct host_state *host)
 {
     struct retained_state found = { .topic = buffer_view(&s->state_topic) };
+    struct host_state     before = *host;
 
     reporter_call_and_wait(seek_on_worker, &found);
     if (found.may_be_on_disk) {
@@ -104,6 +139,14 @@ static void poll_retained_state(const struct edge_server *s, struct host_state *
     }
     if (found.message)
         read_state(message_payload(found.message), host);
+    if (!before.is_online || host->timestamp != before.timestamp) {
+        s->watches_host = true;
+        s->host_site = 0;
+        /* The first STATE may be from before a failure. */
+        s->will_due_ms = s->has_polled ? 0 : clock_monotonic_ms() + HOST_WILL_MS;
+    }
+    s->has_polled = true;
+    host->is_unready = found.message && host->is_online && is_host_unready(s, found.message);
     message_unref(found.message);
 }
 
@@ -168,7 +211,7 @@ static void receive_on_worker(struct worker *w, void *command)
     const struct remote_command *c = command;
     struct publish_request       r = { .origin = ORIGIN_LINK, .link = c->connector };
 
-    edge_command_receive(w, &r, c->message.topic, c->message.payload, c->message.qos);
+    edge_command_receive(w, &r, c->message.topic, c->message.payload, c->message.qos, c->message.retain);
 }
 
 static enum status handle_packet(struct edge_server *s, const struct frame *f, struct view body,
@@ -192,7 +235,7 @@ static enum status handle_packet(struct edge_server *s, const struct frame *f, s
     if (view_eq(c.message.topic,
                 buffer_view(&s->state_topic))) /* [tck-id-message-flow-edge-node-birth-publish-phid-wait-id] */
         read_state(c.message.payload, host);
-    else if (!c.message.retain)
+    else
         reporter_call_and_wait(receive_on_worker, &c);
     return ST_OK;
 }

@@ -16,6 +16,7 @@ struct edge_server;
 struct host_state {
     bool    is_online;
     int64_t timestamp;
+    bool    is_unready; /* it is online, but would miss messages: on this broker, its connection is congested or gone */
 };
 
 /* `death` is the payload of the will. `attempt` chooses the first of a connector's servers to try. */

@@ -112,13 +112,42 @@ void reporter_tick(struct worker *w)
     buffer_fini(&row);
 }
 
-/* ---- questions: a generation8, or nothing for a rebirth ---- */
+/* ---- questions: nothing for a rebirth, a generation8, or 8 zeros and a client ID ---- */
 
 struct question {
     uint64_t       from, number; /* 0: this node asks */
     uint64_t       generation;
     struct buffer *reports;
 };
+
+struct client_question {
+    uint64_t             from, number; /* likewise */
+    enum client_presence presence;
+    size_t               client_id_len;
+    char                 client_id[];
+};
+
+static struct client_question *new_client_question(uint64_t from, uint64_t number, struct view client_id)
+{
+    struct client_question *q = mem_alloc(sizeof(*q) + client_id.len);
+
+    *q = (struct client_question){ .from = from, .number = number, .client_id_len = client_id.len };
+    memcpy(q->client_id, client_id.p, client_id.len);
+    return q;
+}
+
+/* For another node it answers, with nothing for an absent client, and frees the question. */
+static void look_at_client(struct worker *w, void *question)
+{
+    struct client_question *q = question;
+
+    q->presence = client_presence(w, (struct view){ q->client_id, q->client_id_len });
+    if (!q->from)
+        return;
+    if (!w->broker->stopped)
+        node_answer(w->broker->record_asks, q->from, q->number, (struct view){ &(char){ (char)q->presence }, q->presence != CLIENT_ABSENT });
+    free(q);
+}
 
 /* The asking node adds the devices of other owners, whose history needs a birth even while no node reads them. */
 static void report_current_values(struct worker *w, void *question)
@@ -158,6 +187,13 @@ void reporter_serve(UNUSED void *broker, uint64_t from, uint64_t number, struct 
         atomic_store(&reporter.wants_rebirth, true);
         return;
     }
+    if (question.len > 8) {
+        struct view client_id = view_skip(question, 8);
+
+        worker_call(client_presence_worker(service.broker, client_id), look_at_client,
+                    new_client_question(from, number, client_id));
+        return;
+    }
     q = mem_alloc(sizeof(*q));
     *q = (struct question){ .from = from, .number = number, .generation = le_get((const uint8_t *)question.p, 8) };
     worker_call(service_worker(), answer_node, q);
@@ -165,6 +201,7 @@ void reporter_serve(UNUSED void *broker, uint64_t from, uint64_t number, struct 
 
 struct round {
     struct view           bytes;
+    uint64_t              site; /* 0: all */
     struct node_question *questions;
     size_t                count;
 };
@@ -173,26 +210,30 @@ static void add_peer(void *round, const struct link_peer *peer)
 {
     struct round *r = round;
 
-    if (peer->feature < LINK_FEATURE_0_8)
+    if (peer->feature < LINK_FEATURE_0_8 || (r->site && r->site != peer->site))
         return;
     r->questions = mem_realloc(r->questions, (r->count + 1) * sizeof(*r->questions));
     r->questions[r->count++] = (struct node_question){ .site = peer->site, .bytes = r->bytes };
 }
 
-/* Without `answers` it does not wait. */
-static void ask_other_nodes(struct view bytes, struct buffer *answers)
+/* `site` 0: all. Without `answers` it does not wait. Returns a node whose answer is not empty, or 0. */
+static uint64_t ask_other_nodes(uint64_t site, struct view bytes, struct buffer *answers)
 {
     const struct broker *b = service.broker;
-    struct round         r = { .bytes = bytes };
+    struct round         r = { .bytes = bytes, .site = site };
+    uint64_t             answering = 0;
 
     if (b->record_asks && links_each_up(membership_links(b->state->membership), add_peer, &r) > 0)
         node_ask(b->record_asks, r.questions, r.count, answers ? ANSWER_MS : 0);
     for (size_t i = 0; i < r.count; i++) {
-        if (answers)
+        if (answers && buffer_len(&r.questions[i].answer) > 0) {
             buffer_append_view(answers, buffer_view(&r.questions[i].answer));
+            answering = r.questions[i].site;
+        }
         buffer_fini(&r.questions[i].answer);
     }
     free(r.questions);
+    return answering;
 }
 
 enum status reporter_begin_generation(uint64_t generation, struct buffer *reports)
@@ -202,14 +243,14 @@ enum status reporter_begin_generation(uint64_t generation, struct buffer *report
 
     (void)le_put(bytes + 1, generation, 8);
     reporter_call_and_wait(report_current_values, &(struct question){ .generation = generation, .reports = reports });
-    ask_other_nodes(question, reports);
+    (void)ask_other_nodes(0, question, reports);
     return tables_put_wait(service.broker->state->tables, TABLES_FEATURES, GENERATION_ROW, view_skip(question, 1));
 }
 
 void reporter_request_rebirth(void)
 {
     atomic_store(&reporter.wants_rebirth, true);
-    ask_other_nodes((struct view){ &(char){ INTAKE_SPARKPLUG }, 1 }, NULL);
+    (void)ask_other_nodes(0, (struct view){ &(char){ INTAKE_SPARKPLUG }, 1 }, NULL);
 }
 
 bool reporter_take_rebirth_request(void)
@@ -233,12 +274,40 @@ static void run_call(struct worker *w, void *call)
     (void)sem_post(&c->done);
 }
 
-void reporter_call_and_wait(void (*fn)(struct worker *w, void *arg), void *arg)
+static void call_and_wait(struct worker *worker, void (*fn)(struct worker *w, void *arg), void *arg)
 {
     struct awaited_call c = { .fn = fn, .arg = arg };
 
     (void)sem_init(&c.done, 0, 0);
-    worker_call(service_worker(), run_call, &c);
+    worker_call(worker, run_call, &c);
     while (sem_wait(&c.done) != 0) {}
     (void)sem_destroy(&c.done);
+}
+
+void reporter_call_and_wait(void (*fn)(struct worker *w, void *arg), void *arg)
+{
+    call_and_wait(service_worker(), fn, arg);
+}
+
+enum client_presence reporter_find_client(struct view client_id, uint64_t *site)
+{
+    struct client_question *q = new_client_question(0, 0, client_id);
+    struct buffer           question = { 0 }, answer = { 0 };
+    enum client_presence    presence;
+
+    assert(client_id.len > 0);
+    if (!*site)
+        call_and_wait(client_presence_worker(service.broker, client_id), look_at_client, q);
+    presence = q->presence;
+    if (presence == CLIENT_ABSENT) {
+        put_le(&question, INTAKE_SPARKPLUG, 1);
+        put_le(&question, 0, 8);
+        buffer_append_view(&question, client_id);
+        *site = ask_other_nodes(*site, buffer_view(&question), &answer);
+        presence = *site ? (enum client_presence)buffer_view(&answer).p[0] : CLIENT_ABSENT;
+    }
+    buffer_fini(&question);
+    buffer_fini(&answer);
+    free(q);
+    return presence;
 }

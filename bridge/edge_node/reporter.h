@@ -9,6 +9,7 @@
  * Threads    the devices' worker, unless a function says otherwise.
  */
 #include "bridge/devices/service/service.h"
+#include "broker/core/session/client_presence.h"
 
 /* As in struct device_observer. */
 void reporter_add_reading(const struct model *m, uint32_t tag, const struct scaled *s, bool is_repeat);
@@ -22,7 +23,10 @@ MUST_USE enum status reporter_begin_generation(uint64_t generation, struct buffe
 void reporter_request_rebirth(void);
 /* Whether that has happened since the last call. Thread: any. */
 bool reporter_take_rebirth_request(void);
-/* The node_serve_fn for both. */
+
+/* Asks the node *site, or all if that is 0, and sets *site for the next call. Thread: the sender's. */
+enum client_presence reporter_find_client(struct view client_id, uint64_t *site);
+/* The node_serve_fn for these questions. */
 void reporter_serve(void *broker, uint64_t from, uint64_t number, struct view question);
 
 /* Returns when fn has run on the devices' worker. Thread: the sender's, which ends before the workers do. */

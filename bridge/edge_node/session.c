@@ -34,7 +34,8 @@ enum {
     REVIEW_MS = 500,
     NEXT_SERVER_MS = 5000, /* of waiting for the primary host on one of several servers */
     STANDBY_CHECK_MS = 15000,
-    HISTORY_BATCH_MS = 50, /* at QoS 0, a backlog at full speed would overflow the host's queue in the broker */
+    HISTORY_BATCH_MS = 50, /* at QoS 0, a backlog at full speed would overflow the hosts' queues in the broker */
+    SLOW_HOST_MS = 2000,   /* a longer wait for the primary host is reported */
 };
 
 enum session_state { SESSION_STANDBY, SESSION_WAITING, SESSION_BORN };
@@ -187,7 +188,7 @@ static bool serve_session(struct edge_session *s)
         return true;
     }
     if (s->state == SESSION_WAITING)
-        return !is_subscribed || send_first_births(s);
+        return !is_subscribed || s->host.is_unready || send_first_births(s);
     /* Before the next data [tck-id-operational-behavior-data-commands-rebirth-action-1]. A host with a new timestamp has a new
      * connection, and may have missed the births. */
     if (reporter_take_rebirth_request() || s->host.timestamp != host_since)
@@ -218,7 +219,10 @@ static void hold_batch(const struct edge_session *s, struct batch *d)
         if (!d->items[i].node || strcmp(d->items[i].node, REPLICATED_QUEUE_NODE) != 0)
             delivery_judge(d, &d->items[i], DELIVERY_REFUSED, "it is from before this node joined the cluster");
     }
-    if (*s->settings->primary_host && s->term != 0)
+    if (s->host.is_unready)
+        (void)snprintf(d->error, sizeof(d->error), "the primary host %.100s takes no messages",
+                       s->settings->primary_host);
+    else if (*s->settings->primary_host && s->term != 0)
         (void)snprintf(d->error, sizeof(d->error), "the primary host %.100s is not online", s->settings->primary_host);
     else
         (void)snprintf(d->error, sizeof(d->error), "the edge node has no session yet");
@@ -229,12 +233,16 @@ static void hold_batch(const struct edge_session *s, struct batch *d)
 static bool send_batch(void *link, struct batch *d)
 {
     struct edge_session *s = link;
-    bool                 has_history = false;
+    uint64_t             deadline_ms = clock_monotonic_ms() + SLOW_HOST_MS;
+    bool                 has_history = false, ok;
 
     d->reconnect = d->may_defer_commit = true;
-    if (!check_session(s, d->error, sizeof(d->error)))
+    while ((ok = check_session(s, d->error, sizeof(d->error))) && s->host.is_unready &&
+           clock_monotonic_ms() < deadline_ms && !server_is_given_up())
+        (void)!server_wait_any(NULL, 0, clock_monotonic_ms() + POLL_MS);
+    if (!ok)
         return false;
-    if (s->state != SESSION_BORN) {
+    if (s->state != SESSION_BORN || s->host.is_unready) {
         hold_batch(s, d);
         return true;
     }

@@ -2,6 +2,7 @@
 import contextlib
 import json
 import queue
+import signal
 import subprocess
 import threading
 import time
@@ -59,6 +60,9 @@ class Host:
 
     def send(self, **message):
         print(json.dumps(message), file=self._process.stdin, flush=True)
+
+    def go_on(self):
+        self._process.send_signal(signal.SIGCONT)
 
     def ask_for_rebirth(self):
         self.send(topic="spBv1.0/plant/NCMD/line1", metrics=[{"name": "Node Control/Rebirth", "type": "Boolean", "value": True}])
@@ -176,6 +180,57 @@ def test_readings_of_an_outage_are_history_also_after_a_crash(port):
             assert [value for value in host.history() if value is not None][-2:] == [4, 5]
 
 
+def test_readings_wait_while_a_crash_has_left_the_hosts_state_online(port):
+    state = "spBv1.0/STATE/scada"
+    with Broker(edge_node("primary_host = scada") + device(port)) as broker:
+        will = {"topic": state, "payload": b'{"online":false,"timestamp":1}', "qos": 1, "retain": True}
+        with mqtt(broker.port(), "scada", "spBv1.0/plant/NBIRTH/#", will=will) as first:
+            first.publish(state, b'{"online":true,"timestamp":1}', 1, retain=True)
+            first.message()
+            broker.kill9()
+        change_speed(port, Watcher(mqtt(broker.start().port(), "reader", "plant/#")), 1, 2, 3)
+        with Host(broker.port()) as host:
+            host.send(online=True, timestamp=2)
+            host.until("DBIRTH")
+            change_speed(port, Watcher(mqtt(broker.port(), "reader", "plant/#")), 4)
+            host.until("DDATA", speed=4)
+            assert host.history()[-3:] == [1, 2, 3]
+            host.send(online=True, timestamp=1)
+            eventually(lambda: "check the host's clock" in broker.log_text())
+
+
+def test_the_state_may_come_from_a_client_that_has_left(port):
+    with Broker(edge_node("primary_host = scada") + device(port)) as broker, Host(broker.port()) as host:
+        with mqtt(broker.port(), "once") as once:
+            once.publish("spBv1.0/STATE/scada", b'{"online":true,"timestamp":1}', 1, retain=True)
+            host.until("DBIRTH")
+        mbpoll(port, 0, write=[8])
+        host.until("DDATA", speed=8)
+
+
+@pytest.mark.parametrize("is_clustered", [False, True])
+def test_history_waits_for_a_slow_primary_host(is_clustered):
+    names, values = [f"d{i}" for i in range(30)], range(1, 41)
+    with contextlib.ExitStack() as stack:
+        port = stack.enter_context(tcp_server([0] + [0x6161] * 124))
+        text = ("mqtt.max_mqueue_len = 300\nlisteners.tcp.default.tcp_options { sndbuf = 4KB, send_timeout = 5m }\n" + edge_node("primary_host = scada") +
+                "".join(device(port, "tags.speed.address = 0, tags.text { address = 0, type = string, length = 240 }", name) for name in names))
+        nodes = list(stack.enter_context(Cluster(3, text, timeout_scale=1))) if is_clustered else [stack.enter_context(Broker(text))]
+        watcher = Watcher(mqtt(nodes[0].port(), "reader", "plant/+/speed"))
+        for value in values:
+            mbpoll(port, 0, write=[0x4120 + value])
+            for name in names:
+                watcher.until(f"plant/{name}/speed", value=0x4120 + value)
+        api = Api(nodes[0]).login()
+        elsewhere = min(nodes, key=lambda node: "the primary host scada is not online" in node.log_text())
+        with Host(elsewhere.port()) as host:
+            host.send(online=True, timestamp=1, stops=True)
+            eventually(lambda: "the primary host scada takes no messages" in api.get("/actions/sparkplug:edge_node").text)
+            host.go_on()
+            while sum(value > 0x4120 for value in host.history() if value) < len(names) * len(values):
+                host.next()    # which checks seq
+
+
 def test_a_full_queue_drops_the_oldest_readings(port):
     with Broker(edge_node("primary_host = scada, resource_opts.max_buffer_records = 3") + device(port)) as broker, Host(broker.port()) as host:
         api = Api(broker).login()
@@ -200,9 +255,9 @@ def test_commands_obey_writers_and_limits_and_are_audited(port):
             sender.send(topic=DCMD, metrics=[{"alias": aliases.get(tag, 1), "type": "Int16", "value": value}], **how)
             return answers.next(ANSWERS)["result"]
 
-        assert result(guest, 1) == "denied"
+        assert [result(guest, 1), result(guest, 1, retain=True)] == ["denied"] * 2
         assert result(host, -5) == "ok"
-        assert spy.message().payload.endswith(b"\xfb\xff\xff\xff\x0f")    # the denied one has reached nobody
+        assert spy.message().payload.endswith(b"\xfb\xff\xff\xff\x0f")    # the denied ones have reached nobody
         host.until("DDATA", speed=-5)
         assert [result(host, 3001), result(host, 1, "fixed"), result(host, 1, "unknown"), result(host, None), result(host, 1, timestamp=1000)] == [
             "out_of_range", "not_writable", "invalid", "invalid", "expired"]
@@ -213,11 +268,14 @@ def test_commands_obey_writers_and_limits_and_are_audited(port):
         assert [answers.next(ANSWERS)["result"] for _ in range(2)] == ["ok", "ok"]
         with login(broker, "raw") as raw:
             raw.publish(DCMD, b"\xff\xff", 1)
-            raw.publish(DCMD, b"\x12\x0d\x0a\x05speed\x50\xfa\xff\xff\xff\x0f", 1)    # -6, without a type or a timestamp
-        assert answers.next(ANSWERS)["result"] == "ok" and "sparkplug_command_invalid" in broker.log_text()
+            for qos in (1, 0):    # the first could be redelivered
+                raw.publish(DCMD, b"\x12\x0d\x0a\x05speed\x50\xfa\xff\xff\xff\x0f", qos)    # -6, without a type or a timestamp
+            raw.publish(DCMD + "e", b"\xff\xff", 1)
+        assert answers.next(ANSWERS)["result"] == "ok"
+        eventually(lambda: all(reason in broker.log_text() for reason in ("it is retained", "it needs a timestamp", "no such device")))
         assert [request.count for request in relay.writes()] == [2**16 - 5, 20, 20, 20, 22, 23, 2**16 - 6]
         audit = [json.loads(line).get("command") for file in broker.folder.rglob("audit.log") for line in file.read_text().splitlines()]
-        assert [(c["sender"], c["value"], c["result"]) for c in audit if c][:2] == [("guest", 1, "denied"), ("scada", -5, "ok")]
+        assert [(c["sender"], c["value"], c["result"]) for c in audit if c][:3] == [("guest", 1, "denied")] * 2 + [("scada", -5, "ok")]
 
 
 @pytest.mark.parametrize("version", ["v4", "v5"])

@@ -1,6 +1,7 @@
 // sparkplug_host.js PORT [USER PASSWORD] - the primary host application `scada` of the edge node plant/line1, on Eclipse Tahu's
 // sparkplug-payload. It prints each message as a line of JSON, with `faults` for what breaks Sparkplug 3.0.
 // A line of its input is { online, timestamp } for a STATE, or { topic, qos, retain, timestamp, metrics } for a command.
+// With `stops`, the process stops itself after that line, until it gets SIGCONT.
 'use strict'
 const readline = require('readline')
 const mqtt = require('mqtt')
@@ -99,8 +100,9 @@ client.on('close', () => { bdSeq = null })
 client.once('connect', () => client.subscribe('spBv1.0/plant/+/line1/#', { qos: 1, rap: true }, () => console.log('{}')))
 
 readline.createInterface({ input: process.stdin }).on('close', () => process.exit(0)).on('line', (line) => {
-  const { topic, qos = 0, retain = false, ...content } = JSON.parse(line)
+  const { topic, qos = 0, retain = false, stops, ...content } = JSON.parse(line)
 
   if (topic) client.publish(topic, Buffer.from(codec.encodePayload({ timestamp: Date.now(), ...content })), { qos, retain })
   else client.publish('spBv1.0/STATE/scada', JSON.stringify(content), { qos: 1, retain: true })
+  if (stops) setImmediate(() => process.kill(process.pid, 'SIGSTOP'))
 })
