@@ -210,7 +210,7 @@ static void name_sender(struct intake *in, const struct publish_request *r)
     if (client) {
         buffer_append_view(&name, client_info_shown_name(client));
         in->is_verified = client->proved.username != PROOF_NONE;
-        in->proof = in->is_verified ? mem_strdup(proof_name(client->proved.username)) : NULL;
+        in->proof = mem_strdup(proof_name(client->proved.username));
         in->client_id = mem_strndup(client->client_id);
         in->peer_host = mem_strndup((struct view){ host, client_info_peer_host(client, host, sizeof(host)) });
     } else if (r && r->link) {
