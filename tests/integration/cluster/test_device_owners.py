@@ -112,7 +112,7 @@ def test_another_node_reads_when_the_owner(fault):
         else:
             cluster.isolate(cluster.nodes[old])
             plc.set_speed(2)    # which it publishes into the void, before it loses the PLC too
-            for _ in range(8):    # more than the second in which it notices the cut
+            for _ in range(12):    # it notices the cut within a second, or two if it leads the tables
                 plc.reader(1)
             plc.is_cut = disconnect_old_owner
         eventually(lambda: plc.readers(1)[-1] != old)
@@ -128,7 +128,7 @@ def test_another_node_reads_when_the_owner(fault):
         watcher.until("plant/d1/speed", value=3, repeat=True)    # it is back
         for node in cluster.nodes:
             assert eventually(lambda node=node: retained(node, "plant/d1/speed")["value"] == 3)
-        assert all(state == ONLINE for state in everything(watcher, other, "plant/d1/state"))
+        assert [state for state in everything(watcher, other, "plant/d1/state") if state != ONLINE] == []
         assert len(plc.readers(1)) == 2
 
 

@@ -447,18 +447,18 @@ def test_check_names_each_wrong_key_and_what_a_cluster_needs(tmp_path):
         assert line in result.stdout
     (tmp_path / "f").write_text('cluster { discovery_strategy = static, static.seeds = ["emqx@127.0.0.1"] }\ndevices.a { driver = modbus, topic = a, tcp = h }\n'
                                 + "".join(f'devices.{name} {{ driver = modbus, topic = {name}, rtu.device = "/dev/ttyS9", nodes = [{nodes}] }}\n'
-                                          for name, nodes in (("b", ""), ("c", "n1, n2"), ("d", "n1"), ("e", "n2, n1"), ("f", "n3"))))
+                                          for name, nodes in (("b", ""), ("c", '"n1@h", "n2@h"'), ("d", '"n1@h"'), ("e", '"n2@h", "n1@h"'), ("f", '"n3@h"'))))
     problems = [line.partition("devices.")[2] for line in run("check", "-c", "f", cwd=tmp_path).stdout.splitlines() if " devices." in line]
     assert problems == ["b.nodes: in a cluster, a device on a serial line must name the nodes that are wired to it",
                         "d.nodes: the device c uses this line with other nodes"]
-    for nodes, warns in (("", True), ("n1", False)) if has_driver(binary()) else ():
+    for nodes, warns in (("", True), ('"n1@h"', False)) if has_driver(binary()) else ():
         (tmp_path / "f").write_text('cluster { discovery_strategy = static, static.seeds = ["emqx@127.0.0.1"] }\n'
                                     f'devices.a {{ driver = opcua, topic = a, endpoint = "opc.tcp://h", nodes = [{nodes}] }}')
         assert ("each node has its own pins" in run("check", "-c", "f", cwd=tmp_path).stdout) == warns
 
 
 def test_the_manual_names_every_key_of_the_model_and_of_its_two_drivers():
-    manual = (ROOT / "docs/connect/devices.md").read_text()
+    manual = "".join((ROOT / "docs/connect" / page).read_text() for page in ("devices.md", "records.md"))
     rows = [row for row in (ROOT / "bridge/devices/model/keys.c").read_text().splitlines() if not re.search(r'drivers = "(?!modbus|thingspro)', row)]
     keys = re.findall(r'KEY\(\w+, (\w+), [A-Z]+\)|\{ "(\w+)", KEY_', "\n".join(rows))
     assert len(keys) > 30 and [key for key in map("".join, keys) if f"`{key}`" not in manual] == []
