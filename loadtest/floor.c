@@ -196,8 +196,9 @@ int main(int argc, char **argv)
 
     for (int i = 0; i < follower_count; i++)
         follower_start(&followers[i], i + 1);
-    struct sockaddr_in address = {
-        .sin_family = AF_INET, .sin_port = htons((uint16_t)strtoul(argv[1], NULL, 10)), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    struct sockaddr_in address = { .sin_family = AF_INET,
+                                   .sin_port = htons((uint16_t)strtoul(argv[1], NULL, 10)),
+                                   .sin_addr.s_addr = htonl(INADDR_LOOPBACK) };
     int listener = listen_at(&address), poller = checked(epoll_create1(0), "epoll_create1");
 
     hcreate(CLIENTS_MAX);
