@@ -4,6 +4,7 @@ start_broker
 #append mainspring.conf rule_engine.rules.samples
 #append mainspring.conf connectors.azure_data_lake
 #append mainspring.conf rule_engine.rules.hot
+# shellcheck disable=SC2129 # the lines stand as in the guide
 echo "connectors.azure_data_lake.lake { $SIMULATOR }" >> mainspring.conf
 echo 'actions.azure_data_lake.parts.parameters.aggregation.max_records = 1' >> mainspring.conf    # in place of an hour's wait
 echo 'devices.press.tags.torque.heartbeat = 100ms' >> mainspring.conf    # a heartbeat is no sample of the curve
