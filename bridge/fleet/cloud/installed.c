@@ -5,7 +5,7 @@
 #include "bridge/fleet/cloud/rows.h"
 #include "broker/core/broker.h"
 
-/* An older gateway does not say that it is new. */
+/* A cluster, and a stored report of a gateway before release 0.5.0, do not say that they are new. */
 bool fleet_site_has_spare(const struct fleet_site *site)
 {
     return fleet_flag(site->progress, "awaits_bundles") ||

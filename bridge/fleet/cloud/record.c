@@ -154,8 +154,7 @@ static void copy_terms(json_t *record, const json_t *terms, bool resets_others)
 
         if (term)
             (void)json_object_set_new(record, term_names[i], json_deep_copy(term));
-        else if (resets_others &&
-                 strcmp(term_names[i], "variables") != 0) /* scripts of release 0.3.0 do not send them */
+        else if (resets_others && strcmp(term_names[i], "variables") != 0) /* they stay unless they are given */
             (void)json_object_del(record, term_names[i]);
     }
     if (json_object_get(terms, "labels"))

@@ -26,7 +26,7 @@ struct joining {
     char              *data_dir;
     struct fleet_token token;
     const char        *proxy, *signing_key;
-    bool               replaces, is_cluster, lacks_bundles, awaits_guards;
+    bool               is_cluster, lacks_bundles, awaits_guards;
     char               reason[FLEET_REASON_SIZE];
 };
 
@@ -154,12 +154,6 @@ static bool has_run(const struct joining *j)
     return file_exists(file_join(j->data_dir, "store").text) || file_exists(file_join(j->data_dir, "lock").text);
 }
 
-/* A cloud before release 0.6.0 may not say it. */
-static bool may_be_spare(const struct joining *j, const json_t *issued)
-{
-    return fleet_flag(issued, "has_predecessor") || j->replaces || !file_exists(file_join(j->data_dir, "store").text);
-}
-
 static bool is_enrolled_as_site(const struct joining *j)
 {
     json_t *identity = fleet_read_first_line(j->data_dir, FLEET_IDENTITY_FILE);
@@ -179,8 +173,8 @@ static bool close_if_unequipped(struct joining *j, const json_t *issued)
     bool          is_ahead = fleet_version_compare(json_text_at(state, "version"), fleet_layers_version(recorded)) > 0;
     bool          is_spare;
 
-    j->lacks_bundles =
-        recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle && may_be_spare(j, issued);
+    /* The cloud omits the layers only if the site had a gateway, and they were not recorded. */
+    j->lacks_bundles = recorded ? fleet_spare_is_behind(state, recorded) : may_get_first_bundle;
     is_spare = j->lacks_bundles || (json_object_get(issued, "guards") && !is_ahead && !is_enrolled_as_site(j));
     j->awaits_guards = !is_spare && fleet_flag(issued, "gets_guards") && may_get_first_bundle && !has_run(j);
     json_decref(state);
@@ -265,7 +259,7 @@ static bool join(struct joining *j)
 int fleet_join(const struct conf_source *source, const struct conf *conf, const char *token, const char *proxy,
                const char *signing_key, bool replaces, bool *is_closed)
 {
-    struct joining j = { .data_dir = conf_find_data_dir(source), .proxy = proxy, .signing_key = signing_key, .replaces = replaces };
+    struct joining j = { .data_dir = conf_find_data_dir(source), .proxy = proxy, .signing_key = signing_key };
     uint8_t        key[CONF_SIGNING_KEY_BYTES];
     bool           has_joined;
 
