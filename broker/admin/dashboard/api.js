@@ -148,13 +148,11 @@ export async function api(method, path, body, type = "application/json") {
 export const get = (path, query) => api("GET", path + (query ? `?${new URLSearchParams(query)}` : ""));
 
 // What the server says that this request would delete, replace or open, as sentences.
+// Below feature level 17 a node of release 0.7.0 may answer, which ignores dry_run and makes the change.
 export async function consequencesOf(method, path, body) {
-    try {
-        return (await api(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body)).consequences;
-    } catch (error) {
-        if (!error.message.includes("no such dry run")) throw error;
-        return ["The node that answered is older, and cannot say what this deletes."];
-    }
+    if (has("GET /cluster/feature_level") && (await get("/cluster/feature_level")).level < 17)
+        return ["The consequences cannot be shown until the upgrade is finished."];
+    return (await api(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body)).consequences;
 }
 
 // Saves an answer as a file. A plain link would not carry the token.
@@ -177,8 +175,8 @@ export async function learn() {
     const me = await get("/whoami");
 
     sessionStorage.setItem("role", me.role);
-    built = me.routes ? new Set(me.routes) : null;    // during an upgrade, an older node may answer: everything is offered
-    if (me.backend === "oidc") built?.delete("POST /users/{username}/change_pwd");
+    built = new Set(me.routes);
+    if (me.backend === "oidc") built.delete("POST /users/{username}/change_pwd");
 }
 
 export const has = (row) => !built || built.has(row);

@@ -51,6 +51,19 @@ def test_a_slow_read_fails_only_if_the_node_answers_nothing(tmp_path, is_alive, 
         process.exit(0);""") == result
 
 
+@pytest.mark.parametrize("level, sent, sentence", [(16, [], "The consequences cannot be shown until the upgrade is finished."),
+                                                   (17, ["DELETE /api/v5/rules/r?dry_run=true"], "It is gone.")])
+def test_no_dry_run_is_sent_while_a_node_that_would_execute_it_can_answer(tmp_path, level, sent, sentence):
+    assert run_script(tmp_path, f"const level = {level};" + """
+        const { consequencesOf } = await import("./api.js");
+        const sent = [];
+        globalThis.fetch = async (path, { method }) => {
+            if (method !== "GET") sent.push(`${method} ${path}`);
+            return Response.json(path.endsWith("/cluster/feature_level") ? { level } : { consequences: ["It is gone."] });
+        };
+        console.log(JSON.stringify([await consequencesOf("DELETE", "/rules/r"), sent]));""") == [[sentence], sent]
+
+
 def test_a_lost_quorum_comes_first_and_heads_the_stopped_nodes(tmp_path):
     lost, held = run_script(tmp_path, SCRIPT)
     assert lost == [["quorum", "nodes"], ["disk_reserve"]]
