@@ -10,7 +10,7 @@ from support.nodes.releases import LAST_COMMIT, LAST_LEVEL, previous_program
 TABLE = ROOT / "broker/admin/settings/levels.def"
 READ_ONLY = ("node", "cluster")    # no change is stored there
 DEVICE_KEYS = "bridge/devices/model/keys.c"
-DEVICE_SECTIONS = {"device": "devices.*", "serial": "devices.*.rtu", "tag": "devices.*.tags.*", "loop": "devices.*.tags.*.loop"}
+DEVICE_SECTIONS = {"record": "devices.*.records.*", "device": "devices.*", "serial": "devices.*.rtu", "tag": "devices.*.tags.*", "loop": "devices.*.tags.*.loop"}
 
 
 def members_of(schema):
