@@ -91,6 +91,7 @@ def test_old_and_new_nodes_read_the_losses_of_each_other():
         new.stop()
         await_losses(old, CRITICAL, "ac")    # an old leader has taken the alarm over
         cluster.start(new)
+        expire(old, "y")    # a later tick: a leader of 0.7.0 takes the next node's list over at once, and can drop it, if it never saw all nodes up
 
         replace(None, *nodes[1:])
         await_losses(old, CRITICAL, "ac")
