@@ -1,6 +1,6 @@
 # Mainspring: one static library per folder and layer. What links to what here is the layering; tests/layering.txt says the
 # same of the includes. Sources are found by name, so a new file needs no line here.
-cmake_minimum_required(VERSION 3.25)
+cmake_minimum_required(VERSION 3.25...4.4)    # Debian 12 has the first
 project(mainspring VERSION 0.8.0 LANGUAGES C)
 
 option(MAINSPRING_JEMALLOC "Link jemalloc in place of the C library's malloc" OFF)

@@ -16,7 +16,7 @@
 #define V2_FIXED    16     /* signature, version and command, family, length */
 
 static const char v1_start[] = "PROXY ";
-static const char v2_signature[12] = "\r\n\r\n\0\r\nQUIT\n";
+static const char v2_signature[] = { '\r', '\n', '\r', '\n', '\0', '\r', '\n', 'Q', 'U', 'I', 'T', '\n' };
 
 enum { PP2_LOCAL = 0x20, PP2_PROXY = 0x21 };
 enum { PP2_TCP4 = 0x11, PP2_TCP6 = 0x21 };

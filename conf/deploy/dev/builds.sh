@@ -110,7 +110,7 @@ build_last_release() {
     [ ! -x "$program" ] || return 0
     unpack_release "$LAST_RELEASE"
     say "building release $LAST_RELEASE"
-    cmake -S "$source" --preset release -DMAINSPRING_TESTS=OFF "${STRICT[@]}" >/dev/null
+    cmake -S "$source" --preset release -DMAINSPRING_TESTS=OFF >/dev/null    # not strict: the compiler may be newer than the release
     CCACHE_BASEDIR=$source cmake --build "$source/build/release" -j "$(nproc)" --target mainspring
     mv "$source/build/release/mainspring" "$program"
 }

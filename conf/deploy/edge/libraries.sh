@@ -132,15 +132,15 @@ compile_loop() {
         -D_FILE_OFFSET_BITS=64 -ffile-prefix-map=libwebsockets=. "${folders[@]}" -c libwebsockets/lib/event-libs/libuv/libuv.c -o loop.o
 }
 
-# For the machine's own architecture, because Debian's cross compilers generate other code than its native ones.
+# With Debian's own compiler for this machine: its cross compilers, and a newer gcc on PATH, generate other code.
 loop_equals_installed_plugin() {
     local plugin starts
 
     plugin=$(dpkg-query -L libwebsockets-evlib-uv | grep '\.so$')
-    compile_loop gcc
+    compile_loop /usr/bin/gcc
     # Code contains addresses, so the sections go where they are in the plugin.
     mapfile -t starts < <(objdump -h "$plugin" | awk '$2 ~ /^\.(init|init_array|got|data)$/ { print "-Wl,--section-start=" $2 "=" $4 }')
-    gcc -shared -Wl,-z,relro,-z,now "${starts[@]}" loop.o -o loop.so
+    /usr/bin/gcc -shared -Wl,-z,relro,-z,now "${starts[@]}" loop.o -o loop.so
     objcopy -O binary --only-section=.text loop.so ours.text
     objcopy -O binary --only-section=.text "$plugin" debians.text
     cmp -s ours.text debians.text
