@@ -31,6 +31,9 @@ void api_set_pace(json_t *metrics, struct pace_seen pace);
 /* Milliseconds since 1970, or RFC 3339. */
 MUST_USE bool api_time_parse(const char *text, uint64_t *unix_ms);
 
+/* The feature level that all nodes have reached. */
+uint16_t api_level_in_force(const struct broker *b);
+
 /* The array of federation_links() or federation_sites(), with ages added; the caller's. */
 json_t *api_federation_peers(bool links);
 

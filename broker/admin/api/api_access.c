@@ -91,6 +91,7 @@ void api_whoami(struct call *c)
         me = json_pack("{s:o, s:s, s:o}", "username", json_text(view_of(c->who.name)), "role", role_name(c->who.role), "scopes",
                        scopes_as_json(c->who.scopes));
     (void)json_object_set_new(me, "routes", routes_in_scope(c->who.scopes));
+    (void)json_object_set_new(me, "feature_level", json_integer(api_level_in_force(c->broker)));
     reply_json(c, 200, me);
 }
 

@@ -13,12 +13,17 @@ static const char *single_node_obstacle(void)
                                       : "remove cluster.link.feature_level, and restart the node";
 }
 
+uint16_t api_level_in_force(const struct broker *b)
+{
+    return node_state_all_know(b->state, LINK_FEATURE) ? LINK_FEATURE : LINK_FEATURE_OLDEST;
+}
+
 void api_feature_level(struct call *c)
 {
     const struct node_state *state = c->broker->state;
     json_t                  *waiting = json_array();
     struct buffer            obstacle = { 0 };
-    uint16_t                 level = node_state_all_know(state, LINK_FEATURE) ? LINK_FEATURE : LINK_FEATURE_OLDEST;
+    uint16_t                 level = api_level_in_force(c->broker);
 
     _Static_assert(LINK_FEATURE == LINK_FEATURE_0_8 && LINK_FEATURE == LINK_FEATURE_OLDEST + 1,
                    "name what waits for a new level");
