@@ -141,23 +141,18 @@ void ctl_cluster_nodes(const struct ctl_request *r, struct ctl_reply *reply)
 
 void ctl_cluster_join(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    enum status st = broker_join(r->broker, r->args[0]);
+    json_t *answer;
 
-    if (st == ST_OK) {
+    reply->exit_code = ctl_rest_status(r, &answer, "POST", json_pack("{s:s}", "node", r->args[0]), "/ctl/join") >= 400;
+    if (reply->exit_code == 0)
         buffer_printf(&reply->text,
                       "This node restarts now, with an empty store, and joins the cluster of %s; what it had is kept "
                       "in %s/store.before-join.\n"
                       "`ctl cluster status` says when it is there.\n",
                       r->args[0], r->broker->data_dir);
-        return;
-    }
-    buffer_printf(&reply->text, "Failed to join the cluster: %s\n",
-                  st == ST_NOT_FOUND
-                      ? "nobody listens for nodes there (cluster.discovery_strategy must not be manual there)"
-                  : st == ST_EXISTS
-                      ? "this node belongs to one; `ctl cluster leave` first, then start it with an empty data folder"
-                      : status_text(st));
-    reply->exit_code = 1;
+    else
+        buffer_printf(&reply->text, "Failed to join the cluster: %s\n", json_text_at(answer, "message"));
+    json_decref(answer);
 }
 
 struct removal_options {

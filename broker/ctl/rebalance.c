@@ -1,9 +1,7 @@
 /* rebalance.c - clients sent to other nodes, in EMQX's words. */
 #include <stdlib.h>
 
-#include "broker/core/peers/node_departure.h"
 #include "broker/ctl/command.h"
-#include "broker/feature/rebalance.h"
 #include "broker/lib/expr/json_text.h"
 
 /* ---- options ---- */
@@ -149,20 +147,13 @@ void ctl_rebalance_start(const struct ctl_request *r, struct ctl_reply *reply)
     json_decref(given);
 }
 
-/* With another node down, nobody can take this one's votes, and the drain ends all the same. */
-static void say_drained(const struct ctl_request *r, struct ctl_reply *reply)
+static void print_drained(const json_t *answer, struct buffer *out)
 {
-    enum { SETTLE_MS = 2000 };
-    struct buffer why;
-
-    buffer_init(&why);
-    if (departure_can_stop(r->broker, r->broker->node_name, SETTLE_MS, &why) == ST_AGAIN)
-        buffer_printf(&reply->text, "The node is drained, but the cluster needs it: %.*s.",
-                      VIEW_ARG(buffer_view(&why)));
+    if (json_object_get(answer, "needed_because"))
+        buffer_printf(out, "The node is drained, but the cluster needs it: %s.", json_text_at(answer, "needed_because"));
     else
-        buffer_printf(&reply->text, "The node is drained and can be stopped.");
-    buffer_printf(&reply->text, " `ctl rebalance stop` ends the drain.\n");
-    buffer_fini(&why);
+        buffer_printf(out, "The node is drained and can be stopped.");
+    buffer_printf(out, " `ctl rebalance stop` ends the drain.\n");
 }
 
 /* A drain has the consequences of an evacuation, except the last one: it ends with the process. */
@@ -184,22 +175,19 @@ static bool preview_drain(const struct ctl_request *r, struct ctl_reply *reply)
 
 void ctl_drain(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    bool          ignored;
-    json_t       *given = read_options(r, reply, &ignored);
-    struct buffer why = { 0 };
+    bool    ignored;
+    json_t *given = read_options(r, reply, &ignored), *answer;
 
     if (!given || !preview_drain(r, reply)) {
         json_decref(given);
         return;
     }
-    if (rebalance_drain(r->broker, given, &why)) {
-        say_drained(r, reply);
-    } else {
-        buffer_printf(&reply->text, "Error: the drain is not complete: %.*s\n", VIEW_ARG(buffer_view(&why)));
-        reply->exit_code = 1;
-    }
-    buffer_fini(&why);
-    json_decref(given);
+    reply->exit_code = ctl_rest_status(r, &answer, "POST", given, "/ctl/drain") != 200;
+    if (reply->exit_code == 0)
+        print_drained(answer, &reply->text);
+    else
+        buffer_printf(&reply->text, "Error: the drain is not complete: %s\n", json_text_at(answer, "message"));
+    json_decref(answer);
 }
 
 static bool is_at_it(const json_t *status)

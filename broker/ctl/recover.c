@@ -13,6 +13,7 @@
 
 #include "broker/ctl/command.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/expr/json_text.h"
 
 enum { RECOVERY_MS = 120000, LOOK_MS = 100 };
 
@@ -216,9 +217,13 @@ int ctl_recover(const char *data_dir, ctl_majority_fn *majority, int count, char
 /* The node's side only says whether it may be done: the order is given on its machine, not over HTTP. */
 void ctl_cluster_recover(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    if (broker_hears_majority(r->broker, &reply->text))
-        reply->exit_code = 1;
-    else
-        buffer_printf(&reply->text, "; it is done on the machine of the node, by `mainspring ctl cluster recover`");
-    buffer_printf(&reply->text, "\n");
+    json_t *answer;
+
+    if (!ctl_rest(r, reply, &answer, "GET", NULL, "/ctl/majority"))
+        return;
+    reply->exit_code = json_is_true(json_object_get(answer, "hears_majority"));
+    buffer_printf(&reply->text, "%s%s\n", json_text_at(answer, "evidence"),
+                  reply->exit_code ? ""
+                                   : "; it is done on the machine of the node, by `mainspring ctl cluster recover`");
+    json_decref(answer);
 }

@@ -131,6 +131,23 @@ void api_node(struct call *c)
         reply_json(c, 200, node_row(c));
 }
 
+void api_cluster_join(struct call *c)
+{
+    enum status st = broker_join(c->broker, call_string(c, "node", ""));
+
+    if (st == ST_OK)
+        reply_nothing(c);
+    else if (st == ST_NOT_FOUND)
+        reply_cause(c, st,
+                    VIEW("nobody listens for nodes there (cluster.discovery_strategy must not be manual there)"));
+    else if (st == ST_EXISTS)
+        reply_cause(
+            c, st,
+            VIEW("this node belongs to one; `ctl cluster leave` first, then start it with an empty data folder"));
+    else
+        reply_cause(c, st, view_of(status_text(st)));
+}
+
 /* `ctl` says how long to wait and whether also for the action queues, and gets the warning. */
 void api_cluster_force_leave(struct call *c)
 {

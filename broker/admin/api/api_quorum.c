@@ -1,5 +1,6 @@
 /* api_quorum.c - whether every Raft group has a leader and its voters, and whether a node may stop, as this node sees it. */
 #include "broker/admin/api/api.h"
+#include "broker/core/broker.h"
 #include "broker/core/peers/node_departure.h"
 #include "broker/inspect/inspect.h"
 
@@ -38,4 +39,13 @@ void api_cluster_can_stop(struct call *c)
         reply_json(c, 200, json_pack("{s:s, s:b, s:o}", "node", c->path[0].p, "can_stop", st == ST_OK, "reason",
                                      json_text(buffer_view(&why))));
     buffer_fini(&why);
+}
+
+void api_cluster_majority(struct call *c)
+{
+    struct buffer evidence = { 0 };
+    bool          hears_majority = broker_hears_majority(c->broker, &evidence);
+
+    reply_json(c, 200, json_pack("{s:b, s:o}", "hears_majority", hears_majority, "evidence", json_text(buffer_view(&evidence))));
+    buffer_fini(&evidence);
 }

@@ -2,6 +2,7 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/probes.h"
 #include "broker/core/broker.h"
+#include "broker/core/peers/node_departure.h"
 #include "broker/feature/rebalance.h"
 #include "conf/settings/convert.h"
 
@@ -105,4 +106,20 @@ void api_evacuation_start(struct call *c)
 void api_rebalance_stop(struct call *c)
 {
     answer(c, rebalance_stop(c->broker, c->path[0].p));
+}
+
+/* With another node down, nobody can take this one's votes, and the drain ends all the same. */
+void api_drain(struct call *c)
+{
+    enum { SETTLE_MS = 2000 };
+    struct buffer left = { 0 }, need = { 0 };
+
+    if (!rebalance_drain(c->broker, c->body, &left))
+        reply_cause(c, ST_AGAIN, buffer_view(&left));
+    else if (departure_can_stop(c->broker, c->broker->node_name, SETTLE_MS, &need) == ST_AGAIN)
+        reply_json(c, 200, json_pack("{s:o}", "needed_because", json_text(buffer_view(&need))));
+    else
+        reply_json(c, 200, json_object());
+    buffer_fini(&need);
+    buffer_fini(&left);
 }

@@ -118,6 +118,14 @@ void reply_status(struct call *c, enum status st, const char *what)
     reply_error(c, status_http(st), error_code_of_status(st), "%s: %s", what, state_memory_explain(st));
 }
 
+void reply_cause(struct call *c, enum status st, struct view message)
+{
+    json_t *text = json_stringn(message.p, message.len);
+
+    reply_json(c, status_http(st), json_pack("{s:s, s:o}", "code", error_code_of_status(st), "message",
+                                             text ? text : json_string(status_text(st))));
+}
+
 json_t *json_time(uint64_t unix_ms)
 {
     return json_string(rfc3339_format(unix_ms * 1000, 3, "+00:00").text);

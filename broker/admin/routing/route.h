@@ -94,6 +94,8 @@ void reply_nothing(struct call *c);    /* 204 */
 void reply_error(struct call *c, int status, const char *code, const char *fmt, ...) PRINTF_LIKE(4, 5);
 /* What a call of ours answered: its HTTP status and text. */
 void reply_status(struct call *c, enum status st, const char *what);
+/* The HTTP status and code of `st`, with a message of any length. */
+void reply_cause(struct call *c, enum status st, struct view message);
 
 /* ---- lists in pages ---- */
 
