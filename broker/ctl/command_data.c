@@ -4,22 +4,23 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "bridge/bridge.h"
-#include "broker/admin/archive/archive.h"
-#include "broker/admin/import/import.h"
-#include "broker/backup/node_backup.h"
 #include "broker/ctl/command.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
-#include "broker/lib/base/text/data_error.h"
-#include "broker/lib/base/text/log_recall.h"
+#include "broker/lib/client/http_client.h"
+#include "broker/lib/expr/json_text.h"
 
-static void fail_operation(struct ctl_reply *reply, enum data_operation operation, const char *path, enum status st,
-                           const char *logged)
+/* Returns the answer of a route that takes a file's path; NULL after an error. */
+static json_t *post_path(const struct ctl_request *r, struct ctl_reply *reply, const char *route, const char *path)
 {
-    buffer_printf(&reply->text, "Error: ");
-    data_error_describe(operation, path, st, logged, &reply->text);
+    json_t *answer;
+
+    if (ctl_rest_status(r, &answer, "POST", json_pack("{s:s}", "path", path), "%s", route) == 200)
+        return answer;
+    buffer_printf(&reply->text, "Error: %s", json_text_at(answer, "message"));
     ctl_fail(reply, ".");
+    json_decref(answer);
+    return NULL;
 }
 
 /* The node opens the files, and its working folder is not the operator's. */
@@ -32,25 +33,13 @@ static bool require_absolute(struct ctl_reply *reply, const char *path)
     return false;
 }
 
-static void back_up_to(const struct ctl_request *r, struct ctl_reply *reply, const char *path, bool to_blob)
+static void back_up_to(const struct ctl_request *r, struct ctl_reply *reply, const char *path)
 {
-    struct buffer why = { 0 };
-    char          logged[LOG_RECALL_BYTES];
-    enum status   st;
+    json_t *answer = post_path(r, reply, "/ctl/backup", path);
 
-    log_recall_begin(logged);
-    st = to_blob ? bridge_backup_to_blob(r->broker, path, &why) : broker_backup(r->broker, path);
-    log_recall_end();
-    if (st == ST_OK) {
-        buffer_printf(&reply->text, "ok\n");
-        node_backup_lacks(r->broker, &reply->text);
-    } else if (buffer_len(&why) > 0) {
-        buffer_printf(&reply->text, "Error: cannot back up to %s: %.*s.\n", path, VIEW_ARG(buffer_view(&why)));
-        reply->exit_code = 1;
-    } else {
-        fail_operation(reply, DATA_BACKUP, path, st, logged);
-    }
-    buffer_fini(&why);
+    if (answer)
+        buffer_printf(&reply->text, "ok\n%s", json_text_at(answer, "notes"));
+    json_decref(answer);
 }
 
 void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
@@ -59,36 +48,27 @@ void ctl_data_backup(const struct ctl_request *r, struct ctl_reply *reply)
     char       *path;
 
     if (view_starts_with(given, VIEW("azblob://"))) {
-        back_up_to(r, reply, r->args[0], true);
+        back_up_to(r, reply, r->args[0]);
         return;
     }
     while (given.len > 1 && given.p[given.len - 1] == '/') /* PATH.part must lie beside the backup, not in it */
         given.len--;
     path = mem_strndup(given);
     if (require_absolute(reply, path) && ctl_path_is_usable(reply, path, true))
-        back_up_to(r, reply, path, false);
+        back_up_to(r, reply, path);
     free(path);
 }
 
 static void export_to_path(const struct ctl_request *r, struct ctl_reply *reply, const char *path)
 {
-    struct archive_counts n;
-    struct buffer counts = { 0 };
-    char          logged[LOG_RECALL_BYTES];
-    enum status   st;
+    json_t *answer;
 
     if (!require_absolute(reply, path) || !ctl_path_is_usable(reply, path, true))
         return;
-    log_recall_begin(logged);
-    st = archive_export(r->broker, path, &n);
-    log_recall_end();
-    archive_describe(&n, &counts);
-    if (st == ST_OK)
-        buffer_printf(&reply->text, "Data has been successfully exported to %s.\n%.*s\n", path,
-                      VIEW_ARG(buffer_view(&counts)));
-    else
-        fail_operation(reply, DATA_EXPORT, path, st, logged);
-    buffer_fini(&counts);
+    answer = post_path(r, reply, "/ctl/export", path);
+    if (answer)
+        buffer_printf(&reply->text, "Data has been successfully exported to %s.\n%s\n", path, json_text_at(answer, "summary"));
+    json_decref(answer);
 }
 
 /* "a,b" */
@@ -148,72 +128,64 @@ void ctl_data_export(const struct ctl_request *r, struct ctl_reply *reply)
     }
 }
 
-static bool read_import_options(const struct ctl_request *r, struct import_request *o, struct buffer *leave_out)
+/* Appends the options to `query`, and returns the path; NULL: the words are wrong. */
+static const char *read_import_options(const struct ctl_request *r, struct buffer *query)
 {
+    const char *path = NULL;
+
     for (size_t i = 0; i < r->arg_count; i++) {
         const char *word = r->args[i];
 
-        if (strcmp(word, "--dry-run") == 0)
-            o->dry_run = true;
-        else if (strcmp(word, "--overwrite") == 0)
-            o->overwrite = true;
-        else if (strcmp(word, "--tables-only") == 0)
-            buffer_printf(leave_out, "cluster.hocon,");
-        else if (strcmp(word, "--leave-out") == 0 && i + 1 < r->arg_count)
-            buffer_printf(leave_out, "%s,", r->args[++i]);
-        else if (o->path || strncmp(word, "--", 2) == 0)
-            return false;
-        else
-            o->path = word;
+        if (strcmp(word, "--dry-run") == 0) {
+            buffer_printf(query, "&dry_run=true");
+        } else if (strcmp(word, "--overwrite") == 0) {
+            buffer_printf(query, "&overwrite=true");
+        } else if (strcmp(word, "--tables-only") == 0) {
+            buffer_printf(query, "&tables_only=true");
+        } else if (strcmp(word, "--leave-out") == 0 && i + 1 < r->arg_count) {
+            buffer_printf(query, "&leave_out=");
+            http_escape(view_of(r->args[++i]), query);
+        } else if (path || strncmp(word, "--", 2) == 0) {
+            return NULL;
+        } else {
+            path = word;
+        }
     }
-    o->leave_out = buffer_view(leave_out);
-    return o->path != NULL;
+    return path;
 }
 
-static void print_import_report(const struct ctl_request *r, struct ctl_reply *reply, json_t *report)
+static void import_file(const struct ctl_request *r, struct ctl_reply *reply, const char *route, const char *path)
 {
-    char *json;
+    char    in_backup[PATH_MAX];
+    json_t *report;
 
-    (void)json_object_set_new(report, "ok", json_true());
-    json = r->json ? json_dumps(report, JSON_INDENT(2)) : NULL;
-    if (json)
-        buffer_printf(&reply->text, "%s\n", json);
-    else
-        buffer_printf(&reply->text, "%s", json_string_value(json_object_get(report, "text")));
-    free(json);
-}
-
-static void import_file(const struct ctl_request *r, struct ctl_reply *reply, struct import_request o)
-{
-    char          in_backup[PATH_MAX];
-    json_t       *report = NULL;
-    struct buffer why = { 0 };
-
-    (void)snprintf(in_backup, sizeof(in_backup), "%s/backup/%s", r->broker->data_dir, o.path);
-    if (!strchr(o.path, '/') && access(in_backup, F_OK) == 0) /* as in EMQX */
-        o.path = in_backup;
-    if (!ctl_path_is_usable(reply, o.path, false))
+    (void)snprintf(in_backup, sizeof(in_backup), "%s/backup/%s", r->broker->data_dir, path);
+    if (!strchr(path, '/') && access(in_backup, F_OK) == 0) /* as in EMQX */
+        path = in_backup;
+    report = ctl_path_is_usable(reply, path, false) ? post_path(r, reply, route, path) : NULL;
+    if (!report)
         return;
-    if (import_run(r->admin, &o, &report, &why) == ST_OK) {
-        print_import_report(r, reply, report);
-    } else {
-        buffer_printf(&reply->text, "Error: %.*s.\n", VIEW_ARG(buffer_view(&why)));
-        reply->exit_code = 1;
-    }
+    (void)json_object_set_new(report, "ok", json_true());
+    if (r->json)
+        ctl_print_json(reply, json_incref(report));
+    else
+        buffer_printf(&reply->text, "%s", json_text_at(report, "text"));
     json_decref(report);
-    buffer_fini(&why);
 }
 
 void ctl_data_import(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    struct import_request o = { .path = NULL };
-    struct buffer         leave_out = { 0 };
+    struct buffer route = { 0 };
+    const char   *path;
 
-    if (read_import_options(r, &o, &leave_out))
-        import_file(r, reply, o);
+    buffer_printf(&route, "/ctl/import?report=true");
+    path = read_import_options(r, &route);
+    buffer_append(&route, "", 1);
+    if (path)
+        import_file(r, reply, buffer_view(&route).p, path);
     else
         ctl_fail(reply, "Usage: data import [--dry-run] [--overwrite] [--tables-only] [--leave-out <name>,...] <path>");
-    buffer_fini(&leave_out);
+    buffer_fini(&route);
 }
 
 static void backlog_line(struct buffer *out, json_t *row)
@@ -239,14 +211,9 @@ void ctl_data_backlogs(const struct ctl_request *r, struct ctl_reply *reply)
 
 void ctl_data_rotate_key(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    unsigned    newest = 0;
-    enum status st = broker_rotate_key(r->broker, &newest);
+    json_t *key = NULL;
 
-    if (st == ST_OK) {
-        buffer_printf(&reply->text, "Data key %u seals what is written from now on.\n", newest);
-        return;
-    }
-    buffer_printf(&reply->text, "Error: %s\n",
-                  st == ST_UNSUPPORTED ? "the store is not encrypted (durable.encryption)" : status_text(st));
-    reply->exit_code = 1;
+    if (ctl_rest(r, reply, &key, "POST", NULL, "/ctl/data_keys"))
+        buffer_printf(&reply->text, "Data key %lld seals what is written from now on.\n", json_integer_at(key, "number"));
+    json_decref(key);
 }

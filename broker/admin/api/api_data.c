@@ -1,4 +1,4 @@
-/* api_data.c - archives of the node's data, below <data>/backup. */
+/* api_data.c - archives of the node's data, below <data>/backup; for `ctl` also backups, and archives at any path. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -9,14 +9,15 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "bridge/bridge.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/download.h"
-#include "broker/admin/api/error_code.h"
 #include "broker/admin/api/upload.h"
 #include "broker/admin/archive/archive.h"
 #include "broker/admin/import/import.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/queries/together.h"
+#include "broker/backup/node_backup.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/file.h"
@@ -84,7 +85,7 @@ static void reply_export_failure(struct call *c, const char *path, enum status s
     struct buffer why = { 0 };
 
     data_error_describe(DATA_EXPORT, path, st, logged, &why);
-    reply_error(c, status_http(st), error_code_of_status(st), "%.*s", VIEW_ARG(buffer_view(&why)));
+    reply_cause(c, st, buffer_view(&why));
     buffer_fini(&why);
 }
 
@@ -288,30 +289,6 @@ void api_data_upload(struct call *c)
     free(text);
 }
 
-static void import_file(struct call *c, const char *path, struct view leave_out)
-{
-    struct import_request request = { .path = path,
-                                      .leave_out = leave_out,
-                                      .dry_run = view_eq_str(call_query(c, "dry_run"), "true"),
-                                      .overwrite = view_eq_str(call_query(c, "overwrite"), "true") };
-    json_t       *report = NULL;
-    struct buffer why = { 0 };
-    enum status   st = import_run(c->admin, &request, &report, &why);
-
-    if (st == ST_OK && (request.dry_run || call_query_has(c, "report", VIEW("true"))))
-        reply_json(c, 200, json_incref(report));
-    else if (st == ST_OK)
-        reply_nothing(c);
-    else if (st == ST_INVALID)
-        reply_error(c, 400, "BAD_REQUEST", "%.*s", VIEW_ARG(buffer_view(&why)));
-    else if (st == ST_AGAIN || st == ST_CLOSED)
-        reply_error(c, 503, "SERVICE_UNAVAILABLE", "%.*s", VIEW_ARG(buffer_view(&why)));
-    else
-        reply_error(c, status_http(st), error_code_of_status(st), "%.*s", VIEW_ARG(buffer_view(&why)));
-    json_decref(report);
-    buffer_fini(&why);
-}
-
 static void list_left_out(const struct call *c, struct buffer *names)
 {
     if (view_eq_str(call_query(c, "tables_only"), "true"))
@@ -322,22 +299,105 @@ static void list_left_out(const struct call *c, struct buffer *names)
     }
 }
 
+static void import_file(struct call *c, const char *path)
+{
+    struct buffer leave_out = { 0 }, why = { 0 };
+    struct import_request request = { .path = path,
+                                      .dry_run = view_eq_str(call_query(c, "dry_run"), "true"),
+                                      .overwrite = view_eq_str(call_query(c, "overwrite"), "true") };
+    json_t       *report = NULL;
+    enum status   st;
+
+    list_left_out(c, &leave_out);
+    request.leave_out = buffer_view(&leave_out);
+    st = import_run(c->admin, &request, &report, &why);
+    if (st == ST_OK && (request.dry_run || call_query_has(c, "report", VIEW("true"))))
+        reply_json(c, 200, json_incref(report));
+    else if (st == ST_OK)
+        reply_nothing(c);
+    else
+        reply_cause(c, st == ST_CLOSED ? ST_AGAIN : st, buffer_view(&why));
+    json_decref(report);
+    buffer_fini(&leave_out);
+    buffer_fini(&why);
+}
+
 void api_data_import(struct call *c)
 {
     const char *name = call_string(c, "filename", "");
     char       *path;
-    struct buffer leave_out;
 
     if (elsewhere_by_name(c, call_string(c, "node", ""), EXPORT_WAIT_MS) || is_answered_by_holder(c, name))
         return;
     path = path_of(c, name);
-    buffer_init(&leave_out);
-    list_left_out(c, &leave_out);
     if (!path)
         reply_error(c, 400, "BAD_REQUEST", "cannot import \"%s\": not a file name. Use a name from GET /data/files",
                     name);
     else
-        import_file(c, path, buffer_view(&leave_out));
-    buffer_fini(&leave_out);
+        import_file(c, path);
     free(path);
+}
+
+/* ---- for `ctl` ---- */
+
+void api_data_import_from_path(struct call *c)
+{
+    import_file(c, call_string(c, "path", ""));
+}
+
+void api_data_export_to_path(struct call *c)
+{
+    const char           *path = call_string(c, "path", "");
+    struct archive_counts counts;
+    struct buffer         summary = { 0 };
+    char                  logged[LOG_RECALL_BYTES];
+    enum status           st;
+
+    log_recall_begin(logged);
+    st = archive_export(c->broker, path, &counts);
+    log_recall_end();
+    if (st != ST_OK) {
+        reply_export_failure(c, path, st, logged);
+        return;
+    }
+    archive_describe(&counts, &summary);
+    reply_json(c, 200, json_pack("{s:o}", "summary", json_text(buffer_view(&summary))));
+    buffer_fini(&summary);
+}
+
+void api_data_backup(struct call *c)
+{
+    const char   *path = call_string(c, "path", "");
+    bool          to_blob = view_starts_with(view_of(path), VIEW("azblob://"));
+    struct buffer why = { 0 }, text = { 0 };
+    char          logged[LOG_RECALL_BYTES];
+    enum status   st;
+
+    log_recall_begin(logged);
+    st = to_blob ? bridge_backup_to_blob(c->broker, path, &why) : broker_backup(c->broker, path);
+    log_recall_end();
+    if (st == ST_OK) {
+        node_backup_lacks(c->broker, &text);
+        reply_json(c, 200, json_pack("{s:o}", "notes", json_text(buffer_view(&text))));
+    } else {
+        if (buffer_len(&why) > 0)
+            buffer_printf(&text, "cannot back up to %s: %.*s", path, VIEW_ARG(buffer_view(&why)));
+        else
+            data_error_describe(DATA_BACKUP, path, st, logged, &text);
+        reply_cause(c, st, buffer_view(&text));
+    }
+    buffer_fini(&text);
+    buffer_fini(&why);
+}
+
+void api_data_key_rotate(struct call *c)
+{
+    unsigned    newest = 0;
+    enum status st = broker_rotate_key(c->broker, &newest);
+
+    if (st == ST_OK)
+        reply_json(c, 200, json_pack("{s:I}", "number", (json_int_t)newest));
+    else
+        reply_cause(
+            c, st, view_of(st == ST_UNSUPPORTED ? "the store is not encrypted (durable.encryption)" : status_text(st)));
 }

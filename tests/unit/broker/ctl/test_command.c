@@ -7,6 +7,8 @@
 
 #include <cmocka.h>
 
+#include "broker/admin/api/api.h"
+#include "broker/core/broker.h"
 #include "broker/ctl/command.h"
 #include "broker/lib/base/mem.h"
 
@@ -21,11 +23,26 @@ static struct {
 static struct broker node = { .worker_count = 1 };
 static uint64_t      slept_ms;
 
+static int answer_by_route(route_fn *route, const struct command_request *q, struct buffer *answer)
+{
+    struct http_response response = { .status = 0 };
+    struct call          c = { .broker = &node, .response = &response, .body = json_deep_copy(q->body) };
+
+    route(&c);
+    json_decref(c.body);
+    *answer = response.body;
+    return response.status;
+}
+
 int __wrap_admin_command_request(struct admin *a, const struct command_request *q, struct buffer *answer);
 int __wrap_admin_command_request(UNUSED struct admin *a, const struct command_request *q, struct buffer *answer)
 {
     int status = node_said.status ? node_said.status : 200;
 
+    if (strcmp(q->path, "/ctl/backup") == 0)
+        return answer_by_route(api_data_backup, q, answer);
+    if (strcmp(q->path, "/ctl/data_keys") == 0)
+        return answer_by_route(api_data_key_rotate, q, answer);
     buffer_printf(answer, "%s", node_said.document ? node_said.document : "{\"message\": \"No answer\"}");
     if (!node_said.document)
         return 503;
