@@ -5,27 +5,6 @@
 #include "broker/inspect/inspect.h"
 #include "broker/lib/base/version.h"
 
-struct errand {
-    const struct ctl_command *command;
-    const struct ctl_request *request;
-    struct ctl_reply         *reply;
-};
-
-static void run_errand(void *arg)
-{
-    const struct errand *e = arg;
-
-    e->command->run(e->request, e->reply);
-}
-
-static void run(const struct ctl_command *command, const struct ctl_request *r, struct ctl_reply *reply)
-{
-    if (!command->on_main)
-        command->run(r, reply);
-    else if (!admin_on_main(r->admin, run_errand, &(struct errand){ command, r, reply }))
-        ctl_fail(reply, "Error: the node is stopping.");
-}
-
 void ctl_make_json(struct ctl_reply *reply)
 {
     struct view text = buffer_view(&reply->text);
@@ -40,7 +19,7 @@ void ctl_make_json(struct ctl_reply *reply)
     ctl_print_json(reply, document);
 }
 
-/* What follows a command that has succeeded on this node. Thread: not main. */
+/* What follows a command that has succeeded on this node. */
 static void conclude(const struct ctl_command *command, const struct ctl_request *r, struct ctl_reply *reply)
 {
     if (r->is_dry_run)
@@ -60,7 +39,7 @@ void ctl_answer(struct admin *admin, struct view words, struct ctl_reply *reply)
     }
     command = ctl_command_find(&r, reply);
     if (command)
-        run(command, &r, reply);
+        command->run(&r, reply);
     if (command && reply->exit_code == 0)
         conclude(command, &r, reply);
     if (r.is_dry_run || reply->exit_code != 0)

@@ -33,7 +33,6 @@ struct ctl_command {
     const char *help;
     uint8_t     min_args;
     uint8_t     max_args;
-    bool        on_main;   /* runs on main's thread, which owns listeners and configuration */
     void (*run)(const struct ctl_request *r, struct ctl_reply *reply);
 };
 
@@ -103,6 +102,8 @@ int ctl_rest_status(const struct ctl_request *r, json_t **answer, const char *me
                     ...) PRINTF_LIKE(5, 6);
 /* The same for a GET that, with `here`, asks no other node. */
 int ctl_rest_get(const struct ctl_request *r, bool here, json_t **answer, const char *path, ...) PRINTF_LIKE(4, 5);
+/* The same for a GET whose answer is text, which is appended. *refusal is the caller's, whatever the status. */
+int ctl_rest_text(const struct ctl_request *r, struct buffer *text, json_t **refusal, const char *path, ...) PRINTF_LIKE(4, 5);
 /* Prints the answer of a request that has failed. */
 void ctl_rest_fail(struct ctl_reply *reply, int status, const json_t *answer);
 /* Adds to the reply what the request would destroy or open, and changes nothing. Takes over `body`. False: the command is a dry

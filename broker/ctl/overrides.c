@@ -3,12 +3,10 @@
 
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "broker/lib/base/clock.h"
-#include "broker/lib/base/file.h"
 #include "broker/lib/expr/json_text.h"
-#include "conf/settings/conf.h"
-#include "conf/settings/hocon/hocon.h"
 
 enum { CATCH_UP_MS = 1000, LOOK_MS = 50 };
 
@@ -65,14 +63,21 @@ static void warn_of_key(const char *own_name, const json_t *nodes, const json_t 
 }
 
 /* Whether this load names the key's section, and the key or its list is stored. The load need not have changed it here. */
-static bool is_loaded(const struct conf_value *stored, const char *key, struct view reply)
+static bool is_loaded(const struct ctl_request *r, const char *key, struct view reply)
 {
-    const struct conf_value *around = conf_value_around(stored, key);
-    char                     line[128];
+    char    line[128], *escaped;
+    json_t *answer;
+    bool    is_stored;
 
     (void)snprintf(line, sizeof(line), "load %.*s on cluster ok", (int)strcspn(key, "."), key);
-    return around && (around->type != CONF_V_OBJECT || conf_value_at(stored, key)) && reply.len > 0 &&
-           memmem(reply.p, reply.len, line, strlen(line));
+    if (reply.len == 0 || !memmem(reply.p, reply.len, line, strlen(line)))
+        return false;
+    escaped = ctl_escaped(key);
+    (void)ctl_rest_get(r, true, &answer, "/ctl/settings/stored?key=%s", escaped);
+    is_stored = json_is_true(json_object_get(answer, "stored"));
+    json_decref(answer);
+    free(escaped);
+    return is_stored;
 }
 
 static void warn_of_unconfirmed(const json_t *nodes, struct buffer *out)
@@ -95,17 +100,7 @@ void ctl_warn_of_overrides(const struct ctl_request *r, struct ctl_reply *reply)
     json_t *differences = json_object_get(comparison, "differences"), *change, *difference;
     char    path[64];
     size_t  i;
-    struct conf_report report;
-    struct hocon h;
-    const struct conf_value *stored = NULL;
 
-    conf_report_init(&report);
-    hocon_init(&h, &report);
-    if (json_array_size(differences) > 0 &&
-        hocon_add_file(&h,
-                       conf_arena_text(&h.arena, view_of(file_join(r->broker->data_dir, "configs/cluster.hocon").text)),
-                       false) == ST_OK)
-        stored = hocon_resolve(&h);
     (void)snprintf(path, sizeof(path), "/cluster/settings/%lld",
                    json_integer_value(json_object_get(comparison, "tnx_id")));
     change = json_array_size(differences) > 0 ? get_document(r, path) : NULL;
@@ -113,12 +108,10 @@ void ctl_warn_of_overrides(const struct ctl_request *r, struct ctl_reply *reply)
         const char *key = json_text_at(difference, "key");
 
         if (json_object_get(json_object_get(change, "changed"), key) ||
-            is_loaded(stored, key, buffer_view(&reply->text)))
+            is_loaded(r, key, buffer_view(&reply->text)))
             warn_of_key(r->broker->node_name, json_object_get(comparison, "nodes"), difference, &reply->text);
     }
     warn_of_unconfirmed(json_object_get(comparison, "nodes"), &reply->text);
-    hocon_fini(&h);
-    conf_report_fini(&report);
     json_decref(change);
     json_decref(comparison);
 }

@@ -59,6 +59,7 @@ struct request {
     const char *query;  /* follows the path; may be NULL */
     bool        here;
     json_t     *silent; /* as in struct command_request */
+    struct buffer *text; /* gets the body of a success; may be NULL */
 };
 
 PRINTF_LIKE(4, 0)
@@ -79,6 +80,8 @@ static int send_request(const struct ctl_request *r, struct request q, json_t **
     status = admin_command_request(
         r->admin, &(struct command_request){ words, q.method, buffer_view(&path).p, q.body, q.here, q.silent }, &text);
     *answer = json_text_read(buffer_view(&text), JSON_DECODE_ANY, NULL);
+    if (q.text && status < 400)
+        buffer_append_view(q.text, buffer_view(&text));
     json_decref(words);
     json_decref(q.body);
     buffer_fini(&text);
@@ -105,6 +108,17 @@ int ctl_rest_get(const struct ctl_request *r, bool here, json_t **answer, const 
 
     va_start(args, path);
     status = send_request(r, (struct request){ .method = "GET", .here = here }, answer, path, args);
+    va_end(args);
+    return status;
+}
+
+int ctl_rest_text(const struct ctl_request *r, struct buffer *text, json_t **refusal, const char *path, ...)
+{
+    va_list args;
+    int     status;
+
+    va_start(args, path);
+    status = send_request(r, (struct request){ .method = "GET", .text = text }, refusal, path, args);
     va_end(args);
     return status;
 }

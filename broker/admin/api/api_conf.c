@@ -9,7 +9,6 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/settings.h"
-#include "broker/lib/base/alarm.h"
 #include "conf/settings/hocon/hocon.h"
 #include "conf/settings/hocon/write.h"
 #include "conf/settings/output/as_json.h"
@@ -356,33 +355,3 @@ static void put_auto_subscribe(struct call *c)
 }
 
 void api_auto_subscribe_conf_put(struct call *c) { settings_update(c, api_auto_subscribe_conf, put_auto_subscribe); }
-
-/* ---- reading the files again ---- */
-
-static void add_reload_error(const struct alarm *a, void *text)
-{
-    if (strcmp(a->name, "reload_failed") == 0)
-        buffer_printf(text, "\n%s", a->message);
-}
-
-static void reload_on_main(void *call)
-{
-    struct call  *c = call;
-    enum status   st = admin_reload_checked(c->admin);
-    struct buffer why = { 0 };
-
-    if (st == ST_OK)
-        return;
-    buffer_printf(&why, "%s; the previous configuration stays in force.", status_text(st));
-    alarms_each(true, add_reload_error, &why);
-    reply_json(c, 400, json_pack("{s:s, s:o}", "code", "BAD_REQUEST", "message", json_text(buffer_view(&why))));
-    buffer_fini(&why);
-}
-
-void api_reload(struct call *c)
-{
-    if (!admin_on_main(c->admin, reload_on_main, c))
-        reply_error(c, 503, "SERVICE_UNAVAILABLE", "the node is stopping.");
-    else if (c->response->status < 400 && elsewhere_change(c, NULL, NULL))
-        reply_nothing(c);
-}
