@@ -18,5 +18,5 @@ struct azure_patient {
     const json_t *actions, *sources; /* as bridge_parts() lists them; NULL: the node does not run */
 };
 
-/* Returns a list of findings in the form of broker/ctl/doctor.h. */
+/* Returns a list of findings in the form of broker/admin/doctor/doctor.h. */
 MUST_USE json_t *azure_diagnose(const struct azure_patient *p);

@@ -2,7 +2,6 @@
 #include <stdlib.h>
 
 #include "broker/ctl/command.h"
-#include "broker/ctl/doctor.h"
 #include "broker/lib/expr/json_text.h"
 
 enum { REMOVAL_S = 30, REMOVAL_WITH_WAIT_S = 600, TIMEOUT_MAX_S = 1000000 };
@@ -88,40 +87,6 @@ static void print_members(struct buffer *out, const json_t *nodes, bool only_sto
         buffer_printf(out, "%s%s", before, json_string_value(json_object_get(row, "node")));
         before = ", ";
     }
-}
-
-static bool is_self_removed(const json_t *nodes)
-{
-    size_t        i;
-    const json_t *row;
-
-    json_array_foreach(json_object_get(nodes, "data"), i, row) {
-        if (json_is_true(json_object_get(row, "self")))
-            return json_is_true(json_object_get(row, "leaves"));
-    }
-    return false;
-}
-
-void doctor_cluster(json_t *findings, const json_t *nodes)
-{
-    long long     leaderless = json_integer_value(json_object_get(nodes, "leaderless"));
-    long long     short_of_voters = json_integer_value(json_object_get(nodes, "short_of_voters"));
-    struct buffer stopped = { 0 };
-
-    print_members(&stopped, nodes, true, "; not connected: ");
-    if (is_self_removed(nodes))
-        doctor_say(findings, HEALTH_ERROR, "cluster",
-                   "stop it when `ctl cluster nodes` shows votes=0 for it; a restart makes it a member again",
-                   "this node has been removed from the cluster, and serves no clients");
-    else if (leaderless > 0)
-        doctor_say(findings, HEALTH_ERROR, "cluster", "start the stopped nodes, or repair the network between them",
-                   "no quorum: %lld Raft groups have no leader, so durable messages and sessions wait%.*s", leaderless,
-                   VIEW_ARG(buffer_view(&stopped)));
-    else if (short_of_voters > 0)
-        doctor_say(findings, HEALTH_WARNING, "cluster", "ask `ctl cluster can-stop` before you stop a node",
-                   "%lld Raft groups have too few up-to-date voters%.*s", short_of_voters,
-                   VIEW_ARG(buffer_view(&stopped)));
-    buffer_fini(&stopped);
 }
 
 void ctl_print_nodes(const struct ctl_request *r, struct ctl_reply *reply, json_t *nodes)

@@ -7,8 +7,6 @@
 
 #include "broker/admin/access/node_path.h"
 #include "broker/ctl/command_fleet.h"
-#include "broker/ctl/doctor.h"
-#include "broker/inspect/inspect.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -177,10 +175,9 @@ static void print_numbers(const struct ctl_request *r, struct ctl_reply *reply, 
 /* The first line and the exit code say only that the node runs, as EMQX's do. */
 static void run_status(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    json_t *nodes = ctl_nodes(r), *findings = json_array();
-    json_t *problem;
+    json_t *findings, *problem;
 
-    doctor_cluster(findings, nodes);
+    (void)ctl_rest_get(r, false, &findings, "/ctl/doctor/cluster");
     problem = json_array_get(findings, 0);
     if (r->json) {
         ctl_print_json(reply, json_pack("{s:s, s:s, s:s, s:O*}", "node", r->broker->node_name, "version", broker_version,
@@ -193,7 +190,6 @@ static void run_status(const struct ctl_request *r, struct ctl_reply *reply)
                           json_string_value(json_object_get(problem, "advice")));
     }
     json_decref(findings);
-    json_decref(nodes);
 }
 
 static void print_uptime(struct buffer *out, uint64_t s)

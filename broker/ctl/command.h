@@ -236,6 +236,8 @@ ctl_run_fn ctl_log_set_level, ctl_log_outputs, ctl_log_output_level, ctl_log_com
 /* ---- command_doctor.c ---- */
 
 ctl_run_fn ctl_doctor;
+/* Takes over the findings. An error among them makes the exit code 1. */
+void ctl_print_findings(struct ctl_reply *reply, json_t *findings, bool as_json);
 
 /* ---- help.c ---- */
 

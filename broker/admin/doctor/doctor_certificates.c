@@ -3,7 +3,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "broker/ctl/doctor.h"
+#include "broker/admin/doctor/doctor.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/key_pair.h"
 #include "broker/lib/base/pem.h"

@@ -5,7 +5,7 @@
 
 #include <cmocka.h>
 
-#include "broker/ctl/doctor.c" /* NOLINT(bugprone-suspicious-include): static functions */
+#include "broker/admin/doctor/doctor.c" /* NOLINT(bugprone-suspicious-include): static functions */
 
 static uint64_t gb_a_day;
 

@@ -1,6 +1,6 @@
 /* doctor_access.c - admitted clients to which 127.0.0.1, and so a proxy on this machine, gives more than their role. */
-#include "broker/ctl/command.h"
-#include "broker/ctl/doctor.h"
+#include "broker/admin/doctor/doctor.h"
+#include "broker/core/broker.h"
 #include "broker/inspect/explain.h"
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/conf.h"

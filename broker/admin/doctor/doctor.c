@@ -1,5 +1,5 @@
 /* doctor.c - see doctor.h. The machine: limits, ports, disk, clock. */
-#include "broker/ctl/doctor.h"
+#include "broker/admin/doctor/doctor.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -45,38 +45,6 @@ void doctor_say(json_t *findings, enum health h, const char *check, const char *
     (void)json_array_append_new(findings, json_pack("{s:s, s:s, s:s, s:s}", "check", check, "status", words[h], "found",
                                                     line, "advice", h == HEALTH_OK ? "" : advice));
     free(line);
-}
-
-static bool has_status(const json_t *finding, const char *word)
-{
-    return strcmp(json_string_value(json_object_get(finding, "status")), word) == 0;
-}
-
-int doctor_exit_code(const json_t *findings)
-{
-    size_t  i;
-    json_t *f;
-
-    json_array_foreach(findings, i, f) {
-        if (has_status(f, "error"))
-            return 1;
-    }
-    return 0;
-}
-
-void doctor_print(const json_t *findings, struct buffer *out)
-{
-    size_t  i;
-    json_t *f;
-
-    json_array_foreach(findings, i, f) {
-        const char *advice = json_string_value(json_object_get(f, "advice"));
-
-        buffer_printf(out, "%-8s %-14s %s\n", json_string_value(json_object_get(f, "status")),
-                      json_string_value(json_object_get(f, "check")), json_string_value(json_object_get(f, "found")));
-        if (*advice)
-            buffer_printf(out, "%-23s -> %s\n", "", advice);
-    }
 }
 
 /* ---- how many clients ---- */

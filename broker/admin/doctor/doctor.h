@@ -10,7 +10,7 @@
  */
 #include <jansson.h>
 
-#include "broker/lib/base/buffer.h"
+#include "broker/lib/base/base.h"
 #include "conf/settings/conf.h"
 
 struct doctor_patient {
@@ -24,9 +24,10 @@ json_t *doctor_settings(const struct conf_source *source, const json_t *origins)
 
 /* [{ "check": "descriptors", "status": "ok|warning|error", "found": "...", "advice": "..." }, ...] */
 json_t *doctor_examine(const struct doctor_patient *p);
-/* 1 if there is an error among them. */
-int  doctor_exit_code(const json_t *findings);
-void doctor_print(const json_t *findings, struct buffer *out);
+/* All findings for a node that does not run. `diagnose` returns further ones, and may be NULL. `try_start` comes last. */
+json_t *doctor_examine_stopped(const struct conf_source *source, struct conf *conf,
+                               void (*try_start)(struct conf *conf, struct conf_report *report),
+                               json_t *(*diagnose)(struct conf *conf));
 
 /* ---- between the files of the doctor ---- */
 
@@ -35,10 +36,6 @@ enum health { HEALTH_OK, HEALTH_WARNING, HEALTH_ERROR };
 void doctor_say(json_t *findings, enum health h, const char *check, const char *advice, const char *found, ...)
     PRINTF_LIKE(5, 6);
 
-/* Adds nothing while the cluster is well. `nodes` is a document of inspect_nodes(). */
-void doctor_cluster(json_t *findings, const json_t *nodes);
-/* Adds nothing at the newest level. `level` is the answer to GET /cluster/feature_level. */
-void doctor_feature_level(json_t *findings, const json_t *level);
 /* Adds nothing unless admitted clients get more through 127.0.0.1 than from other hosts. Thread: main, of a running node. */
 struct broker;
 void doctor_admitted_clients(json_t *findings, struct broker *b);

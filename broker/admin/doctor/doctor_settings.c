@@ -1,5 +1,5 @@
 /* doctor_settings.c - settings that say something and do nothing: misspelt, not built, or hidden by a later layer. */
-#include "broker/ctl/doctor.h"
+#include "broker/admin/doctor/doctor.h"
 #include "broker/lib/expr/json_text.h"
 
 /* ---- what is written, and what holds ---- */
