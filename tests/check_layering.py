@@ -153,6 +153,8 @@ SELF_TEST = (
     ("broker/feature/retainer/retainer.c", '"storage/shard/index.h"', "broker/feature may not include"),
     ("bridge/rules/rule.c", '"broker/core/routing/router.h"', "bridge/rules may not include"),
     ("broker/feature/retainer/retainer.c", '"bridge/bridge.h"', "broker/feature may not include"),
+    ("broker/ctl/command_conf.c", '"broker/admin/settings/settings.h"', "broker/ctl may not include"),
+    ("broker/ctl/cluster.c", '"broker/core/broker.h"', "broker/ctl may not include"),
     ("loadtest/client/client.c", '"broker/core/session/session.h"', "loadtest may not include"),
     ("broker/core/protocol/connection.c", "<libwebsockets.h>", "only in broker/core/transport/transport_ws.c"),
     ("broker/core/session/session.c", "<rocksdb/c.h>", "only in storage/"),

@@ -37,6 +37,7 @@
 #include "broker/core/transport/peer.h"
 #include "broker/core/transport/tls_context.h"
 #include "broker/core/transport/tls_watch.h"
+#include "broker/inspect/inspect.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/store/node_state.h"
@@ -76,6 +77,18 @@ struct admin {
 struct broker *admin_broker(struct admin *a)
 {
     return a->config.broker;
+}
+
+struct admin_node admin_node(struct admin *a)
+{
+    const struct broker *b = a->config.broker;
+
+    return (struct admin_node){ b->node_name, b->data_dir, b->started_ms };
+}
+
+size_t admin_list_rows_max(struct admin *a)
+{
+    return (size_t)INSPECT_ROWS_MAX * a->config.broker->worker_count * inspect_sharing_nodes(a->config.broker);
 }
 
 void admin_command(struct admin *a, const json_t *words, struct http_response *r)

@@ -42,6 +42,16 @@ void admin_on_signal(struct admin *a);
 void admin_stop(struct admin *a);
 
 struct broker *admin_broker(struct admin *a);
+
+/* What `ctl` knows of its node without a request. The texts live as long as the node. */
+struct admin_node {
+    const char *name, *data_dir;
+    uint64_t    started_ms; /* monotonic */
+};
+struct admin_node admin_node(struct admin *a);
+/* The most rows that `ctl` shows of a list. Only after the start. */
+size_t admin_list_rows_max(struct admin *a);
+
 /* A request to the REST API from within, as the owner of the node: "GET", "/users", a body or NULL. Returns the status;
  * `answer` gets the body. Thread: a handler. */
 int admin_request(struct admin *a, const char *method, const char *path, const json_t *body, struct buffer *answer);

@@ -114,7 +114,7 @@ void ctl_cluster_join(const struct ctl_request *r, struct ctl_reply *reply)
                       "This node restarts now, with an empty store, and joins the cluster of %s; what it had is kept "
                       "in %s/store.before-join.\n"
                       "`ctl cluster status` says when it is there.\n",
-                      r->args[0], r->broker->data_dir);
+                      r->args[0], r->node.data_dir);
     else
         buffer_printf(&reply->text, "Failed to join the cluster: %s\n", json_text_at(answer, "message"));
     json_decref(answer);
@@ -172,7 +172,7 @@ static void print_stop_refusal(const struct ctl_request *r, struct buffer *out, 
 static void remove_node(const struct ctl_request *r, struct ctl_reply *reply, const char *name, size_t first_option,
                         const char *done)
 {
-    bool                   is_self = strcmp(name, r->broker->node_name) == 0;
+    bool                   is_self = strcmp(name, r->node.name) == 0;
     struct removal_options o;
     json_t                *answer;
     char                  *node;
@@ -204,7 +204,7 @@ static void remove_node(const struct ctl_request *r, struct ctl_reply *reply, co
 
 void ctl_cluster_leave(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    remove_node(r, reply, r->broker->node_name, 0, "Leave the cluster successfully.");
+    remove_node(r, reply, r->node.name, 0, "Leave the cluster successfully.");
 }
 
 void ctl_cluster_force_leave(const struct ctl_request *r, struct ctl_reply *reply)
@@ -215,7 +215,7 @@ void ctl_cluster_force_leave(const struct ctl_request *r, struct ctl_reply *repl
 void ctl_cluster_can_stop(const struct ctl_request *r, struct ctl_reply *reply)
 {
     bool                   is_named = r->arg_count > 0 && r->args[0][0] != '-';
-    const char            *name = is_named ? r->args[0] : r->broker->node_name, *why;
+    const char            *name = is_named ? r->args[0] : r->node.name, *why;
     struct removal_options o;
     json_t                *answer;
     char                  *node;

@@ -180,10 +180,10 @@ static void run_status(const struct ctl_request *r, struct ctl_reply *reply)
     (void)ctl_rest_get(r, false, &findings, "/ctl/doctor/cluster");
     problem = json_array_get(findings, 0);
     if (r->json) {
-        ctl_print_json(reply, json_pack("{s:s, s:s, s:s, s:O*}", "node", r->broker->node_name, "version", broker_version,
+        ctl_print_json(reply, json_pack("{s:s, s:s, s:s, s:O*}", "node", r->node.name, "version", broker_version,
                                         "status", "started", "problem", json_object_get(problem, "found")));
     } else {
-        buffer_printf(&reply->text, "Node '%s' %s is started\n", r->broker->node_name, broker_version);
+        buffer_printf(&reply->text, "Node '%s' %s is started\n", r->node.name, broker_version);
         if (problem)
             buffer_printf(&reply->text, "Warning: %s.\nNext: %s.\n",
                           json_string_value(json_object_get(problem, "found")),
@@ -206,7 +206,7 @@ static void print_uptime(struct buffer *out, uint64_t s)
 static void run_broker(const struct ctl_request *r, struct ctl_reply *reply)
 {
     uint64_t       now_ms = clock_unix_ms();
-    const uint64_t up_s = (clock_monotonic_ms() - r->broker->started_ms) / 1000;
+    const uint64_t up_s = (clock_monotonic_ms() - r->node.started_ms) / 1000;
     struct time_text now = rfc3339_format(now_ms * 1000, 9, "+00:00");
     const char    *time = now.text;
 
@@ -224,7 +224,7 @@ static void run_broker(const struct ctl_request *r, struct ctl_reply *reply)
 /* `kind` is "metrics" or "stats". */
 static void print_node_numbers(const struct ctl_request *r, struct ctl_reply *reply, const char *kind)
 {
-    char   *node = ctl_escaped(r->broker->node_name);
+    char   *node = ctl_escaped(r->node.name);
     json_t *numbers;
 
     if (ctl_rest(r, reply, &numbers, "GET", NULL, "/nodes/%s/%s", node, kind))

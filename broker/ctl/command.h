@@ -3,7 +3,6 @@
  * command.h - the words of `mainspring ctl` as rows, and how a request finds its row.
  */
 #include "broker/admin/admin.h"
-#include "broker/core/broker.h"
 #include "broker/ctl/ctl.h"
 #include "broker/lib/base/buffer.h"
 
@@ -17,7 +16,7 @@
 
 struct ctl_request {
     struct admin          *admin;
-    struct broker         *broker;
+    struct admin_node      node;
     const char            *words[CTL_WORDS_MAX];    /* all of them; `--json` and `--here` are taken out */
     size_t                 count;
     const char *const     *args;                    /* behind the row's own words */
@@ -103,7 +102,8 @@ int ctl_rest_status(const struct ctl_request *r, json_t **answer, const char *me
 /* The same for a GET that, with `here`, asks no other node. */
 int ctl_rest_get(const struct ctl_request *r, bool here, json_t **answer, const char *path, ...) PRINTF_LIKE(4, 5);
 /* The same for a GET whose answer is text, which is appended. *refusal is the caller's, whatever the status. */
-int ctl_rest_text(const struct ctl_request *r, struct buffer *text, json_t **refusal, const char *path, ...) PRINTF_LIKE(4, 5);
+int ctl_rest_text(const struct ctl_request *r, struct buffer *text, json_t **refusal, const char *path, ...)
+    PRINTF_LIKE(4, 5);
 /* Prints the answer of a request that has failed. */
 void ctl_rest_fail(struct ctl_reply *reply, int status, const json_t *answer);
 /* Adds to the reply what the request would destroy or open, and changes nothing. Takes over `body`. False: the command is a dry

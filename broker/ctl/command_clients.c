@@ -3,7 +3,6 @@
 #include <time.h>
 
 #include "broker/ctl/command.h"
-#include "broker/inspect/inspect.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"

@@ -67,7 +67,8 @@ static void export_to_path(const struct ctl_request *r, struct ctl_reply *reply,
         return;
     answer = post_path(r, reply, "/ctl/export", path);
     if (answer)
-        buffer_printf(&reply->text, "Data has been successfully exported to %s.\n%s\n", path, json_text_at(answer, "summary"));
+        buffer_printf(&reply->text, "Data has been successfully exported to %s.\n%s\n", path,
+                      json_text_at(answer, "summary"));
     json_decref(answer);
 }
 
@@ -101,7 +102,7 @@ static void export_to_backup(const struct ctl_request *r, struct ctl_reply *repl
         (void)json_object_set_new(body, field, names_in(r->args[i + 1]));
     }
     if (ctl_rest(r, reply, &answer, "POST", body, "/data/export"))
-        buffer_printf(&reply->text, "Data has been successfully exported to %s/backup/%s.\n", r->broker->data_dir,
+        buffer_printf(&reply->text, "Data has been successfully exported to %s/backup/%s.\n", r->node.data_dir,
                       json_string_value(json_object_get(answer, "filename")));
     for (size_t i = 0; i < json_array_size(json_object_get(answer, "omitted")); i++) {
         const json_t *omission = json_array_get(json_object_get(answer, "omitted"), i);
@@ -159,7 +160,7 @@ static void import_file(const struct ctl_request *r, struct ctl_reply *reply, co
     char    in_backup[PATH_MAX];
     json_t *report;
 
-    (void)snprintf(in_backup, sizeof(in_backup), "%s/backup/%s", r->broker->data_dir, path);
+    (void)snprintf(in_backup, sizeof(in_backup), "%s/backup/%s", r->node.data_dir, path);
     if (!strchr(path, '/') && access(in_backup, F_OK) == 0) /* as in EMQX */
         path = in_backup;
     report = ctl_path_is_usable(reply, path, false) ? post_path(r, reply, route, path) : NULL;
@@ -214,6 +215,7 @@ void ctl_data_rotate_key(const struct ctl_request *r, struct ctl_reply *reply)
     json_t *key = NULL;
 
     if (ctl_rest(r, reply, &key, "POST", NULL, "/ctl/data_keys"))
-        buffer_printf(&reply->text, "Data key %lld seals what is written from now on.\n", json_integer_at(key, "number"));
+        buffer_printf(&reply->text, "Data key %lld seals what is written from now on.\n",
+                      json_integer_at(key, "number"));
     json_decref(key);
 }

@@ -3,7 +3,6 @@
 
 #include "broker/ctl/command.h"
 #include "broker/lib/expr/json_text.h"
-#include "conf/settings/cluster_file.h"
 
 static void listener_lines(struct buffer *out, json_t *row)
 {

@@ -164,7 +164,7 @@ static bool check_trace_words(const struct ctl_request *r, struct ctl_reply *rep
 void ctl_trace_start(const struct ctl_request *r, struct ctl_reply *reply)
 {
     bool json = r->arg_count > 3 && strcmp(r->args[r->arg_count - 1], "json") == 0;
-    int  fd = r->arg_count > 3 ? ctl_descriptor_fetch(r->broker->data_dir, r->args[3]) : -1;
+    int  fd = r->arg_count > 3 ? ctl_descriptor_fetch(r->node.data_dir, r->args[3]) : -1;
 
     if (check_trace_words(r, reply))
         change_trace(r, reply, "POST", json_pack("{s:s, s:s, s:s, s:b, s:o*}", "type", r->args[0], "value", r->args[1], "path",

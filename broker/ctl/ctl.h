@@ -6,8 +6,8 @@
  *     ctl_client() ── POST /api/v5/ctl ["clients","list"] ──► <data>/ctl.sock: broker/admin
  *                  ◄── text, X-Exit-Code ──────────────────── ctl_answer(): command.c
  *
- * A command runs in the node, as a client of its REST API, and prints the answer. Where the API has no route for its subject, such as
- * a log level or a backup to a path, it calls the function itself.
+ * A command runs in the node, as a client of its REST API, and prints the answer. README.md lists those that
+ * work without it.
  *
  * Threads    ctl_answer: any that may wait; the client: any.
  */

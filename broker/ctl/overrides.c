@@ -107,9 +107,8 @@ void ctl_warn_of_overrides(const struct ctl_request *r, struct ctl_reply *reply)
     json_array_foreach(differences, i, difference) {
         const char *key = json_text_at(difference, "key");
 
-        if (json_object_get(json_object_get(change, "changed"), key) ||
-            is_loaded(r, key, buffer_view(&reply->text)))
-            warn_of_key(r->broker->node_name, json_object_get(comparison, "nodes"), difference, &reply->text);
+        if (json_object_get(json_object_get(change, "changed"), key) || is_loaded(r, key, buffer_view(&reply->text)))
+            warn_of_key(r->node.name, json_object_get(comparison, "nodes"), difference, &reply->text);
     }
     warn_of_unconfirmed(json_object_get(comparison, "nodes"), &reply->text);
     json_decref(change);

@@ -142,7 +142,7 @@ void ctl_rebalance_start(const struct ctl_request *r, struct ctl_reply *reply)
 
     if (!given)
         return;
-    if (evacuation ? start_on_node(r, reply, r->broker->node_name, "/evacuation", given) : start_all(r, reply, given))
+    if (evacuation ? start_on_node(r, reply, r->node.name, "/evacuation", given) : start_all(r, reply, given))
         buffer_printf(&reply->text, "Rebalance%s started\n", evacuation ? "(evacuation)" : "");
     json_decref(given);
 }
@@ -150,7 +150,8 @@ void ctl_rebalance_start(const struct ctl_request *r, struct ctl_reply *reply)
 static void print_drained(const json_t *answer, struct buffer *out)
 {
     if (json_object_get(answer, "needed_because"))
-        buffer_printf(out, "The node is drained, but the cluster needs it: %s.", json_text_at(answer, "needed_because"));
+        buffer_printf(out, "The node is drained, but the cluster needs it: %s.",
+                      json_text_at(answer, "needed_because"));
     else
         buffer_printf(out, "The node is drained and can be stopped.");
     buffer_printf(out, " `ctl rebalance stop` ends the drain.\n");
@@ -159,7 +160,7 @@ static void print_drained(const json_t *answer, struct buffer *out)
 /* A drain has the consequences of an evacuation, except the last one: it ends with the process. */
 static bool preview_drain(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    char         *node = ctl_escaped(r->broker->node_name);
+    char         *node = ctl_escaped(r->node.name);
     bool          goes_on = ctl_preview(r, reply, "POST", json_object(), "/load_rebalance/%s/evacuation/start", node);
     struct buffer all = reply->consequences;
     struct view   text = buffer_view(&all);
@@ -197,7 +198,7 @@ static bool is_at_it(const json_t *status)
 
 void ctl_rebalance_stop(const struct ctl_request *r, struct ctl_reply *reply)
 {
-    char   *node = ctl_escaped(r->broker->node_name);
+    char   *node = ctl_escaped(r->node.name);
     json_t *status = NULL;
 
     if (ctl_rest(r, reply, &status, "GET", NULL, "/load_rebalance/status") && !is_at_it(status))

@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "broker/ctl/command.h"
-#include "broker/inspect/inspect.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/rfc3339.h"
 #include "broker/lib/client/http_client.h"
@@ -252,7 +251,7 @@ json_t *ctl_list_by_node(const struct ctl_request *r, struct ctl_reply *reply, c
         return NULL;
     }
     json_array_foreach(json_object_get(document, "data"), i, row) {
-        if (!r->json && strcmp(json_text_at(row, "node"), r->broker->node_name) == 0)
+        if (!r->json && strcmp(json_text_at(row, "node"), r->node.name) == 0)
             (void)json_object_del(row, "node");
     }
     return document;
@@ -288,7 +287,7 @@ static bool add_page(json_t *document, const struct ctl_listing *listing, const 
 
 json_t *ctl_list(const struct ctl_request *r, struct ctl_reply *reply, const struct ctl_listing *listing)
 {
-    size_t  max_rows = (size_t)INSPECT_ROWS_MAX * r->broker->worker_count * inspect_sharing_nodes(r->broker);
+    size_t  max_rows = admin_list_rows_max(r->admin);
     json_t *document = json_pack("{s:[]}", "data"), *page;
     bool    has_more = true;
 

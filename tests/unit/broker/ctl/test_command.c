@@ -20,8 +20,9 @@ static struct {
     unsigned    kicks;
     enum status outcome;  /* of a backup and of a key rotation */
 } node_said;
-static struct broker node = { .worker_count = 1 };
-static uint64_t      slept_ms;
+static struct broker           node;
+static const struct admin_node identity = { .name = "a@h", .data_dir = "/nonexistent" };
+static uint64_t                slept_ms;
 
 static int answer_by_route(route_fn *route, const struct command_request *q, struct buffer *answer)
 {
@@ -54,10 +55,10 @@ int __wrap_admin_command_request(UNUSED struct admin *a, const struct command_re
     return status;
 }
 
-unsigned __wrap_inspect_sharing_nodes(struct broker *b);
-unsigned __wrap_inspect_sharing_nodes(UNUSED struct broker *b)
+size_t __wrap_admin_list_rows_max(struct admin *a);
+size_t __wrap_admin_list_rows_max(UNUSED struct admin *a)
 {
-    return 1;
+    return 20000;
 }
 
 enum status __wrap_broker_backup(struct broker *b, const char *path);
@@ -92,7 +93,7 @@ static int setup(void **state)
 /* "clients show c" as the socket brings it; runs it, and compares exit code and text. */
 static void assert_answer(const char *words, int exit_code, const char *text)
 {
-    struct ctl_request        r = { .broker = &node };
+    struct ctl_request        r = { .node = identity };
     struct ctl_reply          reply = { .exit_code = 0 };
     char                     *bytes = mem_strdup(words);
     const struct ctl_command *c;
@@ -131,7 +132,7 @@ static void test_requests_are_words_that_end(void **state)
 
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct ctl_request r = { .broker = &node };
+        struct ctl_request r = { .node = identity };
 
         assert_int_equal(ctl_request_parse(&r, cases[i].bytes.p, cases[i].bytes.len), cases[i].ok);
         if (cases[i].ok) {
@@ -163,7 +164,7 @@ static void test_a_row_is_found_by_its_words_and_the_number_of_arguments(void **
 
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct ctl_request        r = { .broker = &node, .count = cases[i].count };
+        struct ctl_request        r = { .node = identity, .count = cases[i].count };
         struct ctl_reply          reply = { .exit_code = 0 };
         const struct ctl_command *c;
 
