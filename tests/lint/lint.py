@@ -22,6 +22,7 @@ import assertions
 
 ROOT = Path(__file__).resolve().parents[2]
 EXEMPT = "tests/lint/exempt.txt"
+ESLINT_CONFIG = "tests/support/js/eslint.config.js"
 TOP = ("auth", "bridge", "broker", "cluster", "conf", "docs", "loadtest", "storage", "tests", ".ci")
 KINDS = {".c": "c", ".h": "header", ".py": "python", ".js": "javascript", ".mjs": "javascript", ".sh": "shell"}
 # These analyzer packages model C++ and the APIs of other systems. They cost time at every call, although C for Linux cannot trigger them.
@@ -77,7 +78,7 @@ def changed_since(commit):
 
 def affected(files, changed):
     """Those of the files that have changed or include a changed header. All, if a linter's settings have changed."""
-    if changed is None or {".clang-tidy", ".clang-format", "tests/lint/eslint.json"} & changed:
+    if changed is None or {".clang-tidy", ".clang-format", ESLINT_CONFIG} & changed:
         return files
     return [path for path in files if str(path) in changed or
             (path.suffix == ".c" and changed & set(re.findall(r'^#include "(.+)"', path.read_text(), re.MULTILINE)))]
@@ -99,8 +100,7 @@ def commands(files, build, headers):
         ([sys.executable, "-m", "mypy", "--strict", "--follow-imports=silent", "--ignore-missing-imports", "--allow-untyped-calls",
           "--scripts-are-modules", "--explicit-package-bases", f"--cache-dir={build}/mypy"], typed),
         (["shellcheck", "--external-sources"], of("shell")),
-        (["node", "tests/support/js/node_modules/eslint/bin/eslint.js", "--no-eslintrc", "--config", "tests/lint/eslint.json"],
-         of("javascript")),
+        (["node", "tests/support/js/node_modules/eslint/bin/eslint.js", "--config", ESLINT_CONFIG], of("javascript")),
     ]
     return [command + names for command, names in batches if names] + [tidy + [name] for name in of("c")]
 

@@ -176,25 +176,24 @@ need_for_paths() {
 need_for_azure() {
     need "${PACKAGES_AZURE[@]}"
     need_node
-    npm_install tests/support/azure "Azurite and the Azure SDKs" --ignore-scripts
+    npm_install tests/support/azure "Azurite and the Azure SDKs"
 }
 
-# npm_install FOLDER TITLE [OPTION...]
+# npm_install FOLDER TITLE
 npm_install() {
     local folder=$1 title=$2
-    shift 2
     [ -f "$folder/package-lock.json" ] || return 0
     [ "$folder/node_modules/.package-lock.json" -nt "$folder/package-lock.json" ] && return 0
     say "installing $title: up to $(grep -c '"node_modules/' "$folder/package-lock.json") npm packages in $folder"
     # A node that is not Debian's brings its own authorities and does not know the system's.
     NODE_EXTRA_CA_CERTS="${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}" npm ci \
-        --prefix "$folder" --no-audit --no-fund --loglevel=error "$@" </dev/null ||
+        --prefix "$folder" --no-audit --no-fund --loglevel=error --ignore-scripts </dev/null ||
         { failed=1; echo "dev: $title could not be installed; the run fails" >&2; }
 }
 
 mqttjs_install() {
     npm_install tests/support/js MQTT.js
-    npm_install tests/support/azure "Azurite and the Azure SDKs" --ignore-scripts
+    npm_install tests/support/azure "Azurite and the Azure SDKs"
     need_for_opcua
     snap7_install
 }
@@ -206,7 +205,7 @@ snap7_install() {
 
 need_for_opcua() {
     need_node
-    npm_install tests/support/opcua node-opcua --ignore-scripts
+    npm_install tests/support/opcua node-opcua
 }
 
 # conda_install NAME VERSION: a server that Debian does not have, in build/NAME. Without micromamba its tests are skipped.

@@ -26,7 +26,9 @@ async function withCertificate(grid, { certfile, keyfile, x509Name }) {
     await echoes(client, 'sdk/x509');
     const ended = once(client, 'disconnect');
 
-    client.publish('sdk/retained', '', { retain: true });
+    // MQTT.js obeys Retain Available, so the packet has to go past its check.
+    await assert.rejects(client.publishAsync('sdk/retained', '', { retain: true }), /Retain Available is 0/);
+    client._writePacket({ cmd: 'publish', topic: 'sdk/retained', payload: '', qos: 0, retain: true });
     assert.strictEqual((await ended)[0].reasonCode, 0x9a);
     await client.endAsync(true);
     await assert.rejects(connect(grid, { ...x509, username: 'another' }), { code: 0x87 });
