@@ -35,6 +35,7 @@ struct driver {
     bool        takes_samples;     /* a tag may have `window` and `blocks` */
     bool        can_write, can_browse, can_trust; /* the host refuses the other requests */
     bool        delivers_late; /* a reading may come from a backlog, so it does not show that its value still holds */
+    bool        subscribes;    /* it does not poll, so a change can take more than a period to arrive */
 
     /* At `mainspring check`, at the start and at a reload. False: `why` has a sentence, and *key may name the key that
      * is wrong. A wrong device is not started, and a wrong tag is left out. check_device() runs before there are tags. */

@@ -276,6 +276,7 @@ const struct driver driver_opcua = {
     .can_write = true,
     .can_browse = true,
     .can_trust = true,
+    .subscribes = true,
     .needs_confirmations = true,
     .check_device = check_device,
     .check_tag = check_tag,

@@ -118,21 +118,29 @@ static void wake_after(struct record *r, uint32_t delay_ms)
 
 static void begin_step(struct record *r, enum record_step step)
 {
+    bool is_routine_poll = step == STEP_CHECKING && !*r->problem && is_as_expected(r);
+
     r->step = step;
     r->step_ms = clock_monotonic_ms();
-    r->waiting_since_ms = r->waiting_since_ms ? r->waiting_since_ms : r->step_ms;
+    if (!r->waiting_since_ms && !is_routine_poll)
+        r->waiting_since_ms = r->step_ms;
 }
 
-/* A subscription does not report a pulse between two samples, so a record looks for itself while the polled values are others. */
+/* A poll can miss a pulse, so a record reads sooner while the polled values are others. A subscription adds the server's publishing
+ * interval to the period, so there the record polls its handshake itself. */
 static void rest(struct record *r)
 {
+    uint32_t period_ms = r->settings->read_order[1].period_ms;
+
     r->step = STEP_IDLE;
     if (r->has_news && (!r->settings->acknowledge || !is_as_expected(r)))
         wake_after(r, 0);
     else if (r->settings->acknowledge && *r->problem)
         wake_after(r, RETRY_MS);
     else if (r->settings->acknowledge && !is_as_expected(r))
-        wake_after(r, min_u32(RECHECK_MS, r->settings->read_order[1].period_ms));
+        wake_after(r, min_u32(RECHECK_MS, period_ms));
+    else if (r->settings->acknowledge && r->device->settings->driver->subscribes)
+        wake_after(r, period_ms - (uint32_t)(clock_monotonic_ms() % period_ms));
 }
 
 static void succeed(struct record *r)

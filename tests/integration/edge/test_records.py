@@ -105,6 +105,13 @@ def test_opc_ua_gives_one_record_for_each_part(gateway: Station) -> None:
         with OpcUaStation("counter", server) as plc, reading(gateway, plc, f"{curve}, records.part.tags = [force, whole]") as device:
             plc.make(1)
             assert device.until("part")["values"] == {"force": [1.5, 2.5], "whole": {"force": [1.5, 2.5]}}
+        with OpcUaStation("counter", server, "silent") as plc, reading(gateway, plc) as device:    # a part does not wait for the subscription
+            device.until("count_ack", value=0)
+            sessions = server.state()["requests"]["CreateSession"]
+            server.silenceSubscriptions()
+            plc.make(1)
+            await_parts(plc, 1)
+            assert server.state()["requests"]["CreateSession"] == sessions
 
 
 def test_a_bad_value_marks_the_record_and_the_line_goes_on(gateway: Station) -> None:
