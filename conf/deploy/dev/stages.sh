@@ -229,7 +229,7 @@ test_csharp_client() {
         micromamba create -q -y -p "$CSHARP_TOOLS/dotnet" -c conda-forge dotnet-sdk=10 dotnet-aspnetcore=10
     fi
     if [ -d "$CSHARP_TOOLS/dotnet" ] && [ ! -d "$CSHARP_TOOLS/npm" ]; then
-        npm install --prefix "$CSHARP_TOOLS/npm" nswag@14.7.1
+        npm install --prefix "$CSHARP_TOOLS/npm" nswag@14.8.0
     fi
     run_pytest csharp build/release/mainspring tests/long/csharp_client.py -n 0
 }
