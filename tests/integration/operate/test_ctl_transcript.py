@@ -92,6 +92,16 @@ def test_each_command_of_a_single_node_answers_as_recorded():
             assert_transcript(node, "ctl_single.txt")
 
 
+def test_the_commands_for_files_of_the_node_answer_as_recorded():
+    with Broker(SETTINGS + "mqtt.max_topic_levels = 9\nauthorization.no_match = deny\n") as node:
+        assert eventually(lambda: answers(node))
+        for name, text in {"good.conf": "mqtt.max_inflight = 7\nretainer.max_payload_size = 2MB\n", "less.conf": "mqtt.max_inflight = 8\n",
+                           "fixed.conf": "mqtt.max_topic_levels = 5\n", "empty.conf": "",
+                           "open.conf": 'authorization.sources = [{ type = file, rules = "{allow, all}." }]\n'}.items():
+            (node.folder / name).write_text(text)
+        assert_transcript(node, "ctl_files.txt")
+
+
 @pytest.mark.parametrize("level, old_node", [(17, None), (16, None), pytest.param(16, 0, marks=pytest.mark.slow),
                                              pytest.param(16, 1, marks=pytest.mark.slow)])
 def test_the_commands_that_cover_a_cluster_answer_as_recorded(level, old_node):

@@ -9,6 +9,7 @@ from support.emqx import archives
 from support.nodes.api import Api, basic
 from support.nodes.broker import Broker
 from support.nodes.ctl import ok
+from support.nodes.releases import LAST_LEVEL
 from support.servers.oidc import totp
 from support.waiting import eventually
 
@@ -32,6 +33,7 @@ def test_a_key_reaches_only_its_scopes(node):
     assert key.put("/api_key/watcher", {"scopes": "unset"}).status == 401
     ok(node, "api_keys", "enable", "watcher")    # a change that does not name the scopes keeps them
     assert key.get("/whoami").json["scopes"] == ["monitoring"]
+    assert (key.get("/cluster/feature_level").status, key.get("/whoami").json["feature_level"]) == (403, LAST_LEVEL + 1)
     assert admin.put("/api_key/watcher", {"scopes": ["connections"]}).json["scopes"] == ["connections"]
     assert (key.get("/stats").status, key.get("/clients").status) == (403, 200)
     for wrong in (["monitor"], ["system", "audit"], ["user_management"], "all", [5], {}):

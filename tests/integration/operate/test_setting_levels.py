@@ -8,7 +8,7 @@ from support.nodes.releases import KEEP_ROLLBACK, LAST_LEVEL
 def test_a_held_broker_says_what_waits_and_how_to_finish():
     with Broker(KEEP_ROLLBACK) as b:
         api = Api(b).login()
-        assert api.get("/cluster/feature_level").json["level"] == LAST_LEVEL
+        assert api.get("/cluster/feature_level").json["level"] == api.get("/whoami").json["feature_level"] == LAST_LEVEL
         assert "stored records of release 0.8.0" in ctl(b, "doctor").stdout
         assert "remove cluster.link.feature_level" in api.post("/cluster/feature_level/raise").json["message"]
 
