@@ -4,6 +4,8 @@
  * What is put lies in <data>/configs/cluster.hocon, below the file of the configuration: what that file sets cannot be
  * changed here, and is refused rather than kept without effect.
  */
+#include "broker/admin/api/api_conf.h"
+
 #include <stdlib.h>
 
 #include "broker/admin/api/api.h"
@@ -16,8 +18,18 @@
 
 /* ---- reading ---- */
 
-/* The value at "a.b.c"; a borrowed reference. NULL: nothing is set there. */
-static json_t *value_at(json_t *o, struct view path)
+unsigned api_split_key(struct view key, struct view place[static KEY_DEPTH_MAX], unsigned depth)
+{
+    while (key.len > 0 && depth < KEY_DEPTH_MAX) {
+        size_t len = depth + 1 < KEY_DEPTH_MAX ? view_find(key, '.') : key.len;
+
+        place[depth++] = (struct view){ key.p, len };
+        key = view_skip(key, len < key.len ? len + 1 : len);
+    }
+    return depth;
+}
+
+json_t *api_value_at(json_t *o, struct view path)
 {
     while (o && path.len > 0) {
         size_t len = view_find(path, '.');
@@ -31,7 +43,7 @@ static json_t *value_at(json_t *o, struct view path)
 /* The same for who asks; a new reference. NULL: there is no such setting. */
 static json_t *shown_at(json_t *o, struct view path)
 {
-    json_t *v = value_at(o, path);
+    json_t *v = api_value_at(o, path);
 
     return v ? json_incref(v) : conf_root_when_empty(path);
 }
@@ -51,8 +63,7 @@ static bool accepts(const struct call *c, const char *type)
     return accept.len > 0 && memmem(accept.p, accept.len, type, strlen(type));
 }
 
-/* An object as HOCON; another value as JSON. */
-static void reply_hocon(struct call *c, const json_t *v)
+void api_reply_hocon(struct call *c, const json_t *v)
 {
     char              *text = json_dumps(v, JSON_INDENT(2) | JSON_ENCODE_ANY);
     struct conf_report report;
@@ -83,7 +94,7 @@ static void reply_configs(struct call *c)
     if (!v)
         reply_no_such(c, key);
     else if (as_text)
-        reply_hocon(c, v);
+        api_reply_hocon(c, v);
     else if (accepts(c, "application/json"))
         reply_json(c, 200, json_incref(v));
     else
@@ -223,7 +234,7 @@ static void put_global_zone(struct call *c)
     json_object_foreach(c->body, root, value) {
         const struct view place = view_of(root);
         json_t           *kept = settings_kept(c, &place, 1),
-               *shown = json_object_get(value_at(all, VIEW("zones.default")), root);
+               *shown = json_object_get(api_value_at(all, VIEW("zones.default")), root);
 
         shown = shown ? shown : json_object_get(all, root);
         if (!json_equal(value, shown))
@@ -254,17 +265,10 @@ void api_config_root_put(struct call *c) { settings_update(c, api_config_root, p
 
 static void reset(struct call *c)
 {
-    struct view place[16] = { c->path[0] }, rest = call_query(c, "conf_path");
-    unsigned    depth = 1;
-    json_t     *kept;
+    struct view place[KEY_DEPTH_MAX] = { c->path[0] };
+    unsigned    depth = api_split_key(call_query(c, "conf_path"), place, 1);
+    json_t     *kept = settings_kept(c, place, depth);
 
-    while (rest.len > 0 && depth < ARRAY_LEN(place)) {
-        size_t len = view_find(rest, '.');
-
-        place[depth++] = (struct view){ rest.p, len };
-        rest = view_skip(rest, len < rest.len ? len + 1 : len);
-    }
-    kept = settings_kept(c, place, depth);
     if (kept ? settings_set(c, place, depth, NULL) : true)    /* nothing was changed: it has its default */
         c->response->status = 200;
     json_decref(kept);
@@ -273,15 +277,8 @@ static void reset(struct call *c)
 void api_config_reset(struct call *c)
 {
     json_t *all = conf_as_json(c->conf);
-    json_t *v = json_object_get(all, c->path[0].p);
 
-    for (struct view rest = call_query(c, "conf_path"); v && rest.len > 0;) {
-        size_t len = view_find(rest, '.');
-
-        v = json_object_getn(v, rest.p, len);
-        rest = view_skip(rest, len < rest.len ? len + 1 : len);
-    }
-    if (v)
+    if (api_value_at(json_object_get(all, c->path[0].p), call_query(c, "conf_path")))
         settings_change(c, reset);
     else
         reply_error(c, 400, "NO_DEFAULT_VALUE", "No such setting");
@@ -319,7 +316,7 @@ void api_file_transfer_conf_put(struct call *c) { settings_change(c, put_file_tr
 static void reply_list(struct call *c, const char *path)
 {
     json_t *all = conf_as_json(c->conf);
-    json_t *list = value_at(all, view_of(path));
+    json_t *list = api_value_at(all, view_of(path));
 
     reply_json(c, 200, list ? json_incref(list) : json_array());
     json_decref(all);

@@ -4,6 +4,7 @@
 
 #include "bridge/bridge.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/api_conf.h"
 #include "broker/admin/api/error_code.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/dry_run.h"
@@ -14,13 +15,13 @@
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/file_io.h"
+#include "broker/lib/base/mem.h"
 #include "conf/settings/hocon/edit.h"
 #include "conf/settings/hocon/hocon.h"
-#include "conf/settings/hocon/write.h"
 #include "conf/settings/output/as_json.h"
 #include "conf/settings/output/origins.h"
 
-enum { VALUE_MAX = 64 * KIB, FILE_MAX = 16 * MIB, DEPTH_MAX = 16 };
+enum { VALUE_MAX = 64 * KIB, FILE_MAX = 16 * MIB };
 
 /* `answer` gets the call. Main owns the files and c->broker->conf. */
 static void answer_on_main(struct call *c, void (*answer)(void *call))
@@ -56,98 +57,58 @@ static void show_changed(void *call)
         (void)conf_diff(defaults, c->broker->conf, write_changed_setting, &c->response->body);
     else
         reply_cause(c, ST_IO, VIEW("the defaults cannot be read."));
+    c->response->content_type = defaults ? "text/plain" : NULL;
     conf_report_fini(&report);
     conf_unref(defaults);
 }
 
-/* "a.b.c" as names; the last takes the rest when there are too many. */
-static unsigned split_key(const char *key, struct view place[static DEPTH_MAX])
+static bool is_setting(const struct conf *conf, const char *key)
 {
-    struct view rest = view_of(key);
-    unsigned    n = 0;
+    json_t *all = conf_as_json(conf);
+    bool    is = conf_key_get(conf, key, (char[1]){ 0 }, 1) != ST_NOT_FOUND || api_value_at(all, view_of(key));
 
-    while (rest.len > 0 && n < DEPTH_MAX) {
-        size_t len = n + 1 < DEPTH_MAX ? view_find(rest, '.') : rest.len;
-
-        place[n++] = (struct view){ rest.p, len };
-        rest = view_skip(rest, len < rest.len ? len + 1 : len);
-    }
-    return n;
+    json_decref(all);
+    return is;
 }
 
-/* A section with its name, as HOCON that can be loaded again. */
-static void write_section(const char *key, const json_t *section, struct buffer *out)
+/* As HOCON, a section has its name, so that it can be loaded again. */
+static void show_section(struct call *c, const char *key)
 {
-    json_t                  *named = json_pack("{s:O}", key, section);
-    char                    *text = json_dumps(named, JSON_COMPACT);
-    struct conf_report       report;
-    struct hocon             h;
-    const struct conf_value *v;
+    json_t *all = conf_as_json(c->broker->conf), *section = api_value_at(all, view_of(key));
+    json_t *named = json_pack("{s:O*}", key, section);
+    char   *text = json_dumps(section, JSON_INDENT(2));
 
-    conf_report_init(&report);
-    hocon_init(&h, &report);
-    v = hocon_parse_value(&h, "", view_of(text));
-    if (v)
-        conf_value_write(v, out);    /* as_json.h has hidden them */
-    hocon_fini(&h);
-    conf_report_fini(&report);
+    if (!section)
+        reply_error(c, 404, "NOT_FOUND", "no such key: %s", key);
+    else if (call_query_has(c, "json", VIEW("true")))
+        reply_text(c, 200, "%s\n", text ? text : "{}");
+    else if (*key)
+        api_reply_hocon(c, named);
     free(text);
     json_decref(named);
-}
-
-static bool find_section(const struct conf *conf, const char *key, bool as_json, struct buffer *out)
-{
-    struct view place[DEPTH_MAX];
-    unsigned    depth = split_key(key, place);
-    json_t     *all = conf_as_json(conf), *v = all;
-
-    for (unsigned i = 0; i < depth; i++)
-        v = json_object_getn(v, place[i].p, place[i].len);
-    if (v && as_json) {
-        char *text = json_dumps(v, JSON_INDENT(2));
-
-        buffer_printf(out, "%s\n", text ? text : "{}");
-        free(text);
-    } else if (v) {
-        write_section(key, v, out);
-    }
     json_decref(all);
-    return v != NULL;
-}
-
-/* Appends the value or the section. ST_LIMIT: the value is too long. */
-static enum status find_setting(const struct conf *conf, const char *key, bool as_json, struct buffer *out)
-{
-    char       *value = buffer_reserve(out, VALUE_MAX);
-    enum status st = conf_key_get(conf, key, value, VALUE_MAX);
-
-    if (st == ST_OK) {
-        buffer_commit(out, strlen(value));
-        buffer_printf(out, "\n");
-    } else if (st != ST_LIMIT) {
-        st = find_section(conf, key, as_json, out) ? ST_OK : ST_NOT_FOUND;
-    }
-    return st;
 }
 
 static void show_setting(void *call)
 {
     struct call *c = call;
     const char  *key = call_query(c, "key").p;
-    enum status  st = find_setting(c->broker->conf, key, call_query_has(c, "json", VIEW("true")), &c->response->body);
+    char        *value = mem_alloc(VALUE_MAX);
+    enum status  st = conf_key_get(c->broker->conf, key, value, VALUE_MAX);
 
-    if (st == ST_LIMIT)
+    if (st == ST_OK)
+        reply_text(c, 200, "%s\n", value);
+    else if (st == ST_LIMIT)
         reply_cause(c, st, VIEW("the value is too long."));
-    else if (st != ST_OK)
-        reply_error(c, 404, "NOT_FOUND", "no such key: %s", key);
+    else
+        show_section(c, key);
+    free(value);
 }
 
 /* The answer is text, because a value from the environment need not be UTF-8. */
 void api_settings_show(struct call *c)
 {
     answer_on_main(c, call_query(c, "key").p ? show_setting : show_changed);
-    if (c->response->status == 200)
-        c->response->content_type = "text/plain";
 }
 
 void api_settings_sections(struct call *c)
@@ -382,15 +343,15 @@ static void remove_setting(void *call)
 {
     struct call       *c = call;
     const char        *key = call_string(c, "key", "");
-    struct view        place[DEPTH_MAX];
+    struct view        place[KEY_DEPTH_MAX];
     struct buffer      value = { 0 }, notes = { 0 };
     bool               was_hidden = is_hidden(key);
-    struct conf_change change = { .text = VIEW(""), .place = place, .depth = split_key(key, place), .notes = was_hidden ? NULL : &notes };
+    struct conf_change change = { .text = VIEW(""), .place = place, .depth = api_split_key(view_of(key), place, 0), .notes = was_hidden ? NULL : &notes };
 
     change.pass_over = was_hidden || conf_cluster_file_get(stored_settings_path(c).text, place, change.depth, &value);
     if (change.depth == 0)
         reply_cause(c, ST_INVALID, VIEW("which key?"));
-    else if (!change.pass_over && find_setting(c->broker->conf, key, false, &value) != ST_OK)
+    else if (!change.pass_over && !is_setting(c->broker->conf, key))
         reply_cause(c, ST_NOT_FOUND,
                     VIEW("no such key; nothing was changed. `ctl conf show` lists the changed settings."));
     else if (make_change(c, &change))
@@ -445,17 +406,9 @@ static void reload_files(void *call)
     conf_unref(before);
 }
 
-/* The refusal of another node replaces this node's answer. */
 void api_reload(struct call *c)
 {
-    struct buffer own;
-
     answer_on_main(c, reload_files);
-    if (c->response->status >= 400)
-        return;
-    own = c->response->body;
-    buffer_init(&c->response->body);
-    if (elsewhere_change(c, NULL, NULL))
-        buffer_append_view(&c->response->body, buffer_view(&own));
-    buffer_fini(&own);
+    if (c->response->status < 400)
+        (void)!elsewhere_change(c, NULL, NULL); /* a refusal replaces the answer */
 }

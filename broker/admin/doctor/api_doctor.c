@@ -14,8 +14,9 @@
 /* What only main's thread can tell. */
 struct mains_part {
     struct broker *broker;
-    json_t        *listeners;
-    json_t        *settings;
+    bool           with_azure;
+    json_t        *listeners, *settings;
+    json_t        *actions, *sources; /* only with_azure */
 };
 
 static void ask_main(void *arg)
@@ -26,35 +27,11 @@ static void ask_main(void *arg)
     m->listeners = inspect_listeners(m->broker);
     m->settings = doctor_settings(&m->broker->source, origins);
     doctor_admitted_clients(m->settings, m->broker);
+    if (m->with_azure) {
+        m->actions = bridge_parts(m->broker, BRIDGE_ACTIONS, VIEW_NONE);
+        m->sources = bridge_parts(m->broker, BRIDGE_SOURCES, VIEW_NONE);
+    }
     json_decref(origins);
-}
-
-struct running_parts {
-    struct broker *broker;
-    json_t        *actions, *sources;
-};
-
-static void list_running_parts(void *arg)
-{
-    struct running_parts *p = arg;
-
-    p->actions = bridge_parts(p->broker, BRIDGE_ACTIONS, VIEW_NONE);
-    p->sources = bridge_parts(p->broker, BRIDGE_SOURCES, VIEW_NONE);
-}
-
-/* NULL: the node stops. */
-static json_t *diagnose_azure(const struct call *c)
-{
-    struct running_parts parts = { .broker = c->broker };
-    struct conf         *conf = broker_conf(c->broker);
-    json_t              *findings = NULL;
-
-    if (admin_on_main(c->admin, list_running_parts, &parts))
-        findings = azure_diagnose(&(struct azure_patient){ conf, parts.actions, parts.sources });
-    json_decref(parts.actions);
-    json_decref(parts.sources);
-    conf_unref(conf);
-    return findings;
 }
 
 /* Takes over `more`, which may be NULL. */
@@ -88,39 +65,24 @@ static void add_alarm(const struct alarm *a, void *findings)
         doctor_say(findings, HEALTH_WARNING, "alarms", "see docs/reference/alarms.md", "%s is active", a->name);
 }
 
-static bool is_self_removed(const json_t *nodes)
-{
-    size_t        i;
-    const json_t *row;
-
-    json_array_foreach(json_object_get(nodes, "data"), i, row) {
-        if (json_is_true(json_object_get(row, "self")))
-            return json_is_true(json_object_get(row, "leaves"));
-    }
-    return false;
-}
-
-static void name_stopped_members(const json_t *nodes, struct buffer *out)
-{
-    size_t        i;
-    const json_t *row;
-
-    json_array_foreach(json_object_get(nodes, "data"), i, row) {
-        if (!json_is_true(json_object_get(row, "leaves")) && !json_is_true(json_object_get(row, "running")))
-            buffer_printf(out, "%s%s", buffer_len(out) > 0 ? ", " : "; not connected: ", json_text_at(row, "node"));
-    }
-}
-
 /* Adds nothing while the cluster is well. */
 static void check_cluster(json_t *findings, struct broker *b)
 {
-    json_t       *nodes = inspect_nodes(b);
-    long long     leaderless = json_integer_value(json_object_get(nodes, "leaderless"));
-    long long     short_of_voters = json_integer_value(json_object_get(nodes, "short_of_voters"));
+    json_t       *nodes = inspect_nodes(b), *row;
+    long long leaderless = json_integer_at(nodes, "leaderless"),
+              short_of_voters = json_integer_at(nodes, "short_of_voters");
     struct buffer stopped = { 0 };
+    bool          is_self_removed = false;
+    size_t        i;
 
-    name_stopped_members(nodes, &stopped);
-    if (is_self_removed(nodes))
+    json_array_foreach(json_object_get(nodes, "data"), i, row) {
+        if (json_is_true(json_object_get(row, "leaves")))
+            is_self_removed |= json_is_true(json_object_get(row, "self"));
+        else if (!json_is_true(json_object_get(row, "running")))
+            buffer_printf(&stopped, "%s%s",
+                          buffer_len(&stopped) > 0 ? ", " : "; not connected: ", json_text_at(row, "node"));
+    }
+    if (is_self_removed)
         doctor_say(findings, HEALTH_ERROR, "cluster",
                    "stop it when `ctl cluster nodes` shows votes=0 for it; a restart makes it a member again",
                    "this node has been removed from the cluster, and serves no clients");
@@ -137,32 +99,23 @@ static void check_cluster(json_t *findings, struct broker *b)
 }
 
 /* Adds nothing at the newest level. */
-static void add_waiting_level(json_t *findings, const json_t *level)
+static void check_feature_level(json_t *findings, struct admin *admin)
 {
+    struct buffer text = { 0 }, list = { 0 };
+    bool          is_known = admin_request(admin, "GET", "/cluster/feature_level", NULL, &text) == 200;
+    json_t       *level = is_known ? json_text_read(buffer_view(&text), 0, NULL) : NULL;
     const json_t *waiting = json_object_get(level, "waiting");
     const char   *advice = json_text_at(level, "obstacle");
-    struct buffer list = { 0 };
 
-    if (json_array_size(waiting) == 0)
-        return;
     if (!*advice)
         advice = "run `mainspring ctl cluster raise-level` when you no longer need a rollback";
     for (size_t i = 0; i < json_array_size(waiting); i++)
         buffer_printf(&list, "%s%s", i ? "; " : "", json_string_value(json_array_get(waiting, i)));
-    doctor_say(findings, HEALTH_WARNING, "feature level", advice, "the level is %lld; waiting for level %lld: %.*s",
-               json_integer_value(json_object_get(level, "level")),
-               json_integer_value(json_object_get(level, "newest")), VIEW_ARG(buffer_view(&list)));
-    buffer_fini(&list);
-}
-
-static void check_feature_level(json_t *findings, struct admin *admin)
-{
-    struct buffer text = { 0 };
-    bool          is_known = admin_request(admin, "GET", "/cluster/feature_level", NULL, &text) == 200;
-    json_t       *level = is_known ? json_text_read(buffer_view(&text), 0, NULL) : NULL;
-
-    add_waiting_level(findings, level);
+    if (json_array_size(waiting) > 0)
+        doctor_say(findings, HEALTH_WARNING, "feature level", advice, "the level is %lld; waiting for level %lld: %.*s",
+                   json_integer_at(level, "level"), json_integer_at(level, "newest"), VIEW_ARG(buffer_view(&list)));
     json_decref(level);
+    buffer_fini(&list);
     buffer_fini(&text);
 }
 
@@ -176,14 +129,12 @@ void api_doctor_cluster(struct call *c)
 
 void api_doctor(struct call *c)
 {
-    struct mains_part m = { .broker = c->broker };
+    struct mains_part m = { .broker = c->broker, .with_azure = call_query_has(c, "azure", VIEW("true")) };
     struct buffer     allow_all = { 0 };
-    bool              with_azure = call_query_has(c, "azure", VIEW("true"));
-    json_t           *findings, *azure = with_azure ? diagnose_azure(c) : NULL;
+    json_t           *findings;
 
-    if ((with_azure && !azure) || !admin_on_main(c->admin, ask_main, &m)) {
+    if (!admin_on_main(c->admin, ask_main, &m)) {
         reply_cause(c, ST_AGAIN, VIEW("the node is stopping."));
-        json_decref(azure);
         return;
     }
     findings = doctor_examine(&(struct doctor_patient){
@@ -194,8 +145,11 @@ void api_doctor(struct call *c)
     alarms_each(true, add_alarm, findings);
     check_cluster(findings, c->broker);
     check_feature_level(findings, c->admin);
-    add_findings(findings, azure);
+    if (m.with_azure)
+        add_findings(findings, azure_diagnose(&(struct azure_patient){ c->conf, m.actions, m.sources }));
     reply_json(c, 200, findings);
+    json_decref(m.actions);
+    json_decref(m.sources);
     json_decref(m.settings);
     json_decref(m.listeners);
 }

@@ -466,9 +466,11 @@ bool elsewhere_change(struct call *c, const char *kind, const char *subject)
     buffer_append(&message, "", 1);
     if (kind && (is_refused || c->missing_nodes))
         partial_change_raise(kind, subject, buffer_view(&message).p);
-    if (is_refused)
+    if (is_refused) {
+        buffer_clear(&c->response->body); /* this node's own answer */
         reply_json(c, 500, json_pack("{s:s, s:o, s:O}", "code", "INTERNAL_ERROR", "message",
                                      json_text(view_of(buffer_view(&message).p)), "refusals", refusals));
+    }
     json_decref(refusals);
     buffer_fini(&message);
     round_fini(&round);
