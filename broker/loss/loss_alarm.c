@@ -132,10 +132,17 @@ static bool end_for_renewal(const struct loss_list *shown, const struct loss_lis
     return alarm_deactivate(MESSAGE_LOSS_ALARM);
 }
 
+static void show_list(enum loss_kind kind)
+{
+    struct buffer message = { 0 };
+
+    alarm_update(kinds[kind].name, loss_list_to_json(&lists[kind], kind), describe(kind, &message));
+    buffer_fini(&message);
+}
+
 static void add_losses(enum loss_kind kind, const struct loss_list *latest, bool has_paged)
 {
     struct loss_list *list = &lists[kind];
-    struct buffer     message = { 0 };
     bool              is_new = loss_alarm_list(kind)->count == 0;
     bool              has_ended = kind == LOSS_CRITICAL && end_for_renewal(list, latest, has_paged);
 
@@ -146,8 +153,7 @@ static void add_losses(enum loss_kind kind, const struct loss_list *latest, bool
         memcpy(list->raised_for, list->is_taken_over ? latest->raised_for : renewal.newest, LOSS_RECEIVER_BYTES);
     loss_list_merge(list, latest);
     list->version_ms = max_u64(clock_unix_ms(), list->version_ms + 1);
-    alarm_update(kinds[kind].name, loss_list_to_json(list, kind), describe(kind, &message));
-    buffer_fini(&message);
+    show_list(kind);
 }
 
 void loss_alarm_add(enum loss_kind kind, const struct loss_list *latest)
@@ -158,4 +164,16 @@ void loss_alarm_add(enum loss_kind kind, const struct loss_list *latest)
 void loss_alarm_take_over(enum loss_kind kind, const struct loss_list *other)
 {
     add_losses(kind, other, true);
+}
+
+void loss_alarm_replace(enum loss_kind kind, const struct loss_list *later)
+{
+    bool is_new = loss_alarm_list(kind)->count == 0;
+
+    lists[kind] = *later;
+    lists[kind].is_taken_over |= is_new;
+    if (later->count > 0)
+        show_list(kind);
+    else
+        (void)alarm_deactivate(kinds[kind].name);
 }

@@ -19,7 +19,9 @@ uint64_t loss_alarm_activated_us(enum loss_kind kind);
 const struct loss_list *loss_alarm_list(enum loss_kind kind);
 /* Adds new losses, which may be none. Call it once a second, for an activation that had to wait. */
 void loss_alarm_add(enum loss_kind kind, const struct loss_list *latest);
-/* Adds what the alarm had on another node or volume. That has paged already. */
+/* Adds what the alarm had on another node. That has paged already. */
 void loss_alarm_take_over(enum loss_kind kind, const struct loss_list *other);
+/* Shows a later version of this node's own list, which has paged too. An empty one ends the alarm. */
+void loss_alarm_replace(enum loss_kind kind, const struct loss_list *later);
 /* Sets the list of an earlier run. Nobody is told of its alarm. */
 void loss_alarm_restore(enum loss_kind kind, const struct loss_list *list, uint64_t activated_us);

@@ -184,6 +184,12 @@ bool loss_journal_save(size_t listed_lines, bool is_last)
     return strcmp(file.name, ROLLBACK_JOURNAL) == 0;
 }
 
+void loss_journal_save_lists(void)
+{
+    (void)loss_journal_save(0, true);
+    file.has_adopted = true;
+}
+
 void loss_journal_allow_rollback(bool is_allowed)
 {
     const char      *name = is_allowed ? ROLLBACK_JOURNAL : JOURNAL;

@@ -34,3 +34,5 @@ void loss_journal_allow_rollback(bool is_allowed);
 /* Rewrites the file if that is due, without the first `listed_lines`, which the alarms have now. Call it once a second, and at the
  * stop. True: alarms.json must be saved as well, for a rollback. */
 bool loss_journal_save(size_t listed_lines, bool is_last);
+/* Rewrites it now, with all its lines. The next loss_journal_save() is due as well, for alarms.json. */
+void loss_journal_save_lists(void);

@@ -5,12 +5,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/name_map.h"
 #include "broker/loss/loss_alarm.h"
+#include "broker/loss/loss_journal.h"
 #include "broker/loss/message_loss.h"
 #include "broker/store/node_state.h"
 #include "cluster/membership/membership.h"
@@ -292,11 +292,11 @@ bool loss_table_is_behind(void)
     return is_behind;
 }
 
-/* ---- the rows of alarms; only the tick uses them ---- */
+/* ---- the rows of alarms; only the start and the tick use them ---- */
 
 static struct {
-    struct name_map taken_over;   /* the version of each node, so that a failed write adds nothing twice */
-    unsigned        orphan_ticks; /* in a row that have found the alarm of a node that is down */
+    struct name_map taken_over; /* the version of each node, so that a failed write adds nothing twice */
+    struct name_map down_ticks; /* of each node with a row: in a row that have found it down, while this node led */
 } takeovers[LOSS_KINDS];
 
 struct alarm_rows {
@@ -305,6 +305,16 @@ struct alarm_rows {
     struct buffer           prefix;
     struct tables_request **request;
 };
+
+/* The caller frees the prefix. */
+static struct alarm_rows alarm_rows_of(struct node_state *n, enum loss_kind kind, struct tables_request **r)
+{
+    struct alarm_rows a = { .state = n, .kind = kind, .request = r };
+
+    buffer_append_view(&a.prefix, VIEW(ALARM_PREFIX));
+    buffer_printf(&a.prefix, "%s/", loss_alarm_name(kind));
+    return a;
+}
 
 static bool read_list(const struct alarm_rows *a, const char *node, struct loss_list *out)
 {
@@ -340,59 +350,57 @@ static void take_over_list(const struct alarm_rows *a, const char *node, const s
     struct name_entry *taken = name_map_put(&takeovers[a->kind].taken_over, view_of(node));
     struct loss_list   mark = { .version_ms = list->version_ms };
 
-    if (taken->value != list->version_ms)
+    if (taken->value != list->version_ms) {
         loss_alarm_take_over(a->kind, list);
+        loss_journal_save_lists(); /* before the mark lets that node forget them */
+    }
     taken->value = list->version_ms;
     write_row(a->request, buffer_view(&a->prefix), node, loss_list_to_json(&mark, a->kind));
 }
 
 static void take_over_orphans(const struct alarm_rows *a)
 {
-    unsigned       *ticks = &takeovers[a->kind].orphan_ticks;
-    struct name_map down = { 0 };
-    bool            has_orphan = false;
+    struct name_map *ticks = &takeovers[a->kind].down_ticks;
+    struct name_map  down = { 0 };
 
-    tables_each(a->state->tables, TABLES_FEATURES, buffer_view(&a->prefix), NULL, add_node, &down);
+    if (tables_are_led_here(a->state->tables))
+        tables_each(a->state->tables, TABLES_FEATURES, buffer_view(&a->prefix), NULL, add_node, &down);
     name_map_remove(&down, name_map_find(&down, view_of(own_name)));
     membership_each(a->state->membership, remove_running, &down);
+    NAME_MAP_FOREACH(node, ticks) {
+        if (!name_map_find(&down, view_of(node->name)))
+            name_map_remove(ticks, node);
+    }
     NAME_MAP_FOREACH(node, &down) {
+        bool             is_gone = ++name_map_put(ticks, view_of(node->name))->value > TAKEOVER_TICKS;
         struct loss_list list;
 
-        if (!read_list(a, node->name, &list) || list.count == 0)
-            continue;
-        has_orphan = true;
-        if (*ticks >= TAKEOVER_TICKS)
+        if (is_gone && read_list(a, node->name, &list) && list.count > 0)
             take_over_list(a, node->name, &list);
     }
-    *ticks = has_orphan ? *ticks + 1 : 0;
     name_map_clear(&down);
 }
 
-/* The row has a loss that this node has never shown if the volume is new, or if the last process could not save the journal. */
+/* The row is the newer one if the volume is new, or if the last process has not saved its last changes. A mark stands for all
+ * versions up to its own. */
 static void follow_own_row(enum loss_kind kind, const struct loss_list *row)
 {
-    const struct loss_list *shown = loss_alarm_list(kind);
+    uint64_t shown_ms = loss_alarm_list(kind)->version_ms;
 
-    if (row->count == 0 && shown->count > 0 && row->version_ms == shown->version_ms)
-        (void)alarm_deactivate(loss_alarm_name(kind));
-    else if (row->count > 0 && shown->count == 0 && row->version_ms > shown->version_ms)
-        loss_alarm_take_over(kind, row);
+    if (row->version_ms > shown_ms || (row->count == 0 && row->version_ms == shown_ms))
+        loss_alarm_replace(kind, row);
 }
 
 static void compare_alarm(struct node_state *n, enum loss_kind kind, struct tables_request **r)
 {
-    struct alarm_rows       a = { .state = n, .kind = kind, .request = r };
+    struct alarm_rows       a = alarm_rows_of(n, kind, r);
     const struct loss_list *shown;
     struct loss_list        row;
-    bool                    has_row;
+    bool                    has_row = read_list(&a, own_name, &row);
 
-    buffer_append_view(&a.prefix, VIEW(ALARM_PREFIX));
-    buffer_printf(&a.prefix, "%s/", loss_alarm_name(kind));
-    has_row = read_list(&a, own_name, &row);
     if (has_row)
         follow_own_row(kind, &row);
-    if (tables_are_led_here(n->tables))
-        take_over_orphans(&a);
+    take_over_orphans(&a);
     shown = loss_alarm_list(kind);
     if (shown->count > 0 && (row.count == 0 || row.version_ms != shown->version_ms))
         write_row(r, buffer_view(&a.prefix), own_name, loss_list_to_json(shown, kind));
@@ -423,7 +431,17 @@ void loss_table_start(const char *node_name)
     own_name = node_name;
 }
 
+/* A stop before the first tick would give the journal's list a version above the row's. What begins or ends an alarm waits for that
+ * tick, when it can be published. */
 void loss_table_attach(struct node_state *n)
 {
     tables_watch(n->tables, TABLES_FEATURES, on_row, NULL);
+    for (enum loss_kind kind = 0; n->membership && kind < LOSS_KINDS; kind++) {
+        struct alarm_rows a = alarm_rows_of(n, kind, NULL);
+        struct loss_list  row;
+
+        if (read_list(&a, own_name, &row) && row.count > 0 && loss_alarm_list(kind)->count > 0)
+            follow_own_row(kind, &row);
+        buffer_fini(&a.prefix);
+    }
 }

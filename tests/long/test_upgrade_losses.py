@@ -91,10 +91,37 @@ def test_old_and_new_nodes_read_the_losses_of_each_other():
         new.stop()
         await_losses(old, CRITICAL, "ac")    # an old leader has taken the alarm over
         cluster.start(new)
-        expire(old, "y")    # a later tick: a leader of 0.7.0 takes the next node's list over at once, and can drop it, if it never saw all nodes up
 
         replace(None, *nodes[1:])
         await_losses(old, CRITICAL, "ac")
         replace(previous_program(), *nodes)
         visit(old, "b")
         await_losses(old, CRITICAL, "abc")
+
+
+def test_an_upgraded_leader_keeps_the_losses_that_it_took_over():
+    """Release 0.7.0 does not save them if it has an alarm already, so only its row in the table has them."""
+    def lists():
+        alarms = json.loads(staying[0]._ask_locally(b"GET /api/v5/alarms?activated=true")[1])["data"]
+        return {nodes[int(row["node"][1]) - 1]: len(row["details"]["losses"]) for row in alarms if row["name"] == CRITICAL}
+
+    cluster = Cluster(3, SMALL, timeout_scale=1)
+    for node in cluster.nodes:
+        node.program = previous_program()
+    with cluster as nodes:
+        leaving, *staying = nodes
+        expire(leaving, "abc")
+        expire(leaving, "y")    # a later tick, so the table has the first three
+        for node, receiver in zip(nodes, "abc"):
+            visit(node, receiver)
+        await_losses(leaving, CRITICAL, "abc")
+        expire(leaving, "z")    # and now the lists
+        leaving.stop()
+        (leader,) = eventually(lambda: [node for node, length in lists().items() if length == 2])
+        cluster.start(leaving)
+        eventually(lambda: leaving not in lists())
+
+        leader.stop()
+        leader.program = None
+        cluster.start(leader)
+        await_losses(leaving, CRITICAL, "abc")

@@ -26,7 +26,7 @@ def rows(b, name, activated="true"):
 
 
 def listed(b, name):
-    return sorted((loss["receiver"], loss.get("messages")) for row in rows(b, name) for loss in row["details"]["losses"])
+    return sorted(((loss["receiver"], loss.get("messages")) for row in rows(b, name) for loss in row["details"]["losses"]), key=str)
 
 
 def leave(b, name, topic_filter="t", version=4, expiry_s=HOUR):
@@ -171,6 +171,54 @@ def test_the_alarm_outlasts_its_node_in_a_cluster(fate):
         ok(other, "alarms", "deactivate", CRITICAL)
         tick(other, 8)
         assert not rows(other, CRITICAL) and listed(other, WARNING) == [("historian", 3)]
+
+
+def node_of(nodes, row):
+    return nodes[int(row["node"][1]) - 1]
+
+
+def test_a_leader_that_is_killed_keeps_the_losses_that_it_took_over():
+    cluster = Cluster(3, SMALL, timeout_scale=1)
+    with cluster as nodes:
+        leaving, other, _ = nodes
+        lose(leaving, *"abc")
+        tick(leaving)
+        for node, name in zip(nodes, "abc"):
+            leave(node, name)
+        tick(leaving)
+        assert len(rows(other, CRITICAL)) == 3
+        leaving.stop()
+        (longer,) = eventually(lambda: tick(other, 1) or [row for row in rows(other, CRITICAL) if len(row["details"]["losses"]) == 2])
+        leader = node_of(nodes, longer)
+        saved = next(line for line in (leader.data_dir / "losses.jsonl").read_text().splitlines() if CRITICAL in line)
+        cluster.start(leaving)
+        tick(leaving)
+
+        leader.kill9()
+        cluster.start(leader)
+        tick(leader)
+        assert listed(other, CRITICAL) == [("a", 3), ("b", 3), ("c", 3)]
+        assert '"receiver":"a"' in saved    # also without the table
+
+
+@pytest.mark.parametrize("absence", ["short", pytest.param("until the leader has its list", marks=pytest.mark.slow)])
+def test_a_node_that_is_killed_before_it_saves_its_list_leaves_each_count_once(absence):
+    cluster = Cluster(3, SMALL, timeout_scale=1)
+    with cluster as nodes:
+        lose(nodes[0], "saved")
+        leave(nodes[0], "unsaved")
+        send(nodes[0], "t", numbered(3))
+        nodes[0].advance_clock(HOUR + 1)
+        eventually(lambda: tick(nodes[0], 1) or len(listed(nodes[0], WARNING)) == 2)
+        tick(nodes[0])
+        owner = node_of(nodes, rows(nodes[0], WARNING)[0])
+        other = nodes[nodes.index(owner) - 1]
+        owner.kill9()
+        if absence != "short":
+            eventually(lambda: tick(other, 1) or len(listed(other, WARNING)) == 2)
+        cluster.start(owner)
+        tick(owner)
+        assert [loss for loss in listed(other, WARNING) if loss[1]] == [("saved", 3), ("unsaved", 3)]
 
 
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.slow)])
