@@ -99,17 +99,22 @@ void device_revised_period(struct device *d, uint32_t tag, uint32_t period_ms)
     put_le(&d->cycle, period_ms, 4);
 }
 
-uint64_t device_commit(struct device *d)
+static uint64_t commit_cycle(struct device *d, bool reports_outage)
 {
     if (buffer_len(&d->cycle) == 0)
         return d->cycle_count; /* nothing new has to be confirmed */
     wire_end(&d->cycle, 0);
     host_await_room(d);
-    host_send(buffer_view(&d->cycle));
+    host_send_cycle(d, reports_outage);
     buffer_clear(&d->cycle);
     if (d->cycle.capacity > MIB || d->settings->driver->open)
         buffer_release_if_empty(&d->cycle);
     return ++d->cycle_count;
+}
+
+uint64_t device_commit(struct device *d)
+{
+    return commit_cycle(d, false);
 }
 
 uint64_t device_confirmed(const struct device *d)
@@ -147,7 +152,7 @@ static void report_offline(struct device *d, enum device_report state, const cha
     put_le(&d->cycle, state == REPORTED_OFFLINE, 1);
     put_le_view(&d->cycle, view_of(reason), 4);
     put_le_view(&d->cycle, text, 4);
-    (void)device_commit(d);
+    (void)commit_cycle(d, true);
 }
 
 void device_offline(struct device *d, const char *reason, const char *detail)

@@ -60,6 +60,31 @@ void host_send(struct view frames)
         (void)eventfd_write(host.wake_fd, 1);
 }
 
+void host_send_cycle(struct device *d, bool reports_outage)
+{
+    bool must_wait;
+
+    (void)pthread_mutex_lock(&host_lock);
+    must_wait = atomic_load(&host.lease_end_ms) && (reports_outage || buffer_len(&d->held) > 0);
+    if (must_wait)
+        buffer_append_view(&d->held, buffer_view(&d->cycle));
+    (void)pthread_mutex_unlock(&host_lock);
+    if (!must_wait)
+        host_send(buffer_view(&d->cycle));
+}
+
+static void send_held_cycles(void)
+{
+    (void)pthread_mutex_lock(&host_lock);
+    LIST_FOREACH(n, &host.devices) {
+        struct buffer *held = &NODE_OWNER(n, struct device, link)->held;
+
+        buffer_append_view(&host.out, buffer_view(held));
+        buffer_fini(held);
+    }
+    (void)pthread_mutex_unlock(&host_lock);
+}
+
 bool host_is_congested(void)
 {
     bool is_congested;
@@ -137,6 +162,7 @@ static void free_device(struct device *d)
     if (d->wake_fd >= 0)
         (void)close(d->wake_fd);
     buffer_fini(&d->cycle);
+    buffer_fini(&d->held);
     json_decref(d->facts);
     device_settings_free(d->settings);
     conf_arena_fini(&d->tag_arena);
@@ -247,6 +273,7 @@ static void handle_frame(struct wire_frame *f)
         start_device(f->device, &f->body);
     } else if (f->type == WIRE_LEASE) {
         extend_lease(read_le(&f->body, 8));
+        send_held_cycles();
     } else if (d && f->type == WIRE_STOP) {
         stop_device(d);
     } else if (d && f->type == WIRE_CONFIRM) {

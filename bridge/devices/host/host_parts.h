@@ -15,6 +15,7 @@ struct device {
     atomic_bool             is_stopping;
     atomic_ullong           confirmed;
     struct list             requests; /* not taken yet; under host_lock */
+    struct buffer           held;     /* cycles that wait for the next renewal of the lease; under host_lock */
 
     /* Of the device's thread. */
     struct buffer      cycle;
@@ -38,6 +39,9 @@ extern pthread_mutex_t host_lock;
 
 /* Queues whole frames for the broker. Thread: any. */
 void host_send(struct view frames);
+/* Queues d->cycle. In a cluster, an outage and the device's later cycles wait for the next renewal of the lease. The cause may be that
+ * this node is cut off, and then its `offline` would be stored after the next owner's `online`. Thread: the device's. */
+void host_send_cycle(struct device *d, bool reports_outage);
 bool host_is_congested(void);
 /* Another node may own the devices by now. Thread: any. */
 bool host_lease_has_ended(void);

@@ -1,4 +1,5 @@
 """A cluster reads each device on one node at a time, and moves it when that node fails."""
+import json
 import re
 import threading
 import time
@@ -13,7 +14,7 @@ from support.devices.shared_plc import SharedPlc
 from support.faults.partition import SplittableCluster
 from support.nodes.api import Api
 from support.nodes.cluster import Cluster, Node
-from support.nodes.cluster_steps import DURABLE, ctl
+from support.nodes.cluster_steps import DURABLE, ctl, order
 from support.nodes.devices import USERS, Watcher, command, driver_pids, login
 from support.nodes.edge import NanomqFile
 from support.servers.modbus import serial_cable, server
@@ -56,6 +57,17 @@ def owns(node):
     return log.rfind("device_taken_over") > log.rfind("device_handed_over")
 
 
+def make_leader(nodes, number):
+    """Of the tables and all shards. The other nodes still serve their clients."""
+    def leads_all():
+        rows = json.loads(ctl(nodes[number], "cluster", "nodes", "--json"))["data"]
+        return [row["leads"] for row in rows if row["node"] == f"n{number + 1}@127.0.0.1"] == [5]
+
+    for node in nodes[number - 1], nodes[number - 2]:
+        order(node, "rebalance", "start", "--evacuation", "--wait-health-check", "600", until=r"started\n")
+    eventually(leads_all)
+
+
 def has_ended(pid):
     """The stopped broker cannot reap it."""
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
@@ -95,8 +107,9 @@ def test_devices_spread_and_a_planned_stop_hands_them_over():
         eventually(lambda: spread() == [2, 2, 2])
 
 
-@pytest.mark.parametrize("fault", [pytest.param("dies", marks=pytest.mark.slow), "is cut off"])
+@pytest.mark.parametrize("fault", [pytest.param("dies", marks=pytest.mark.slow), "is cut off", pytest.param("leads and is cut off", marks=pytest.mark.slow)])
 def test_another_node_reads_when_the_owner(fault):
+    """An owner that is cut off loses the PLC too, before it notices the cut. That takes a second, or two if it leads the tables."""
     with line(lambda plc, node: plc.device(node, 1)) as (plc, cluster):
         def disconnect_old_owner(node, _):
             if node == old:
@@ -106,14 +119,15 @@ def test_another_node_reads_when_the_owner(fault):
         other = cluster.nodes[old - 1]
         watcher = watch(other, **DURABLE)    # so that it also gets what reaches the log late
         watcher.until("plant/d1/speed", value=1)
+        if fault == "leads and is cut off":
+            make_leader(cluster.nodes, old)
 
         if fault == "dies":
             cluster.nodes[old].kill9()
         else:
             cluster.isolate(cluster.nodes[old])
-            plc.set_speed(2)    # which it publishes into the void, before it loses the PLC too
-            for _ in range(12):    # it notices the cut within a second, or two if it leads the tables
-                plc.reader(1)
+            plc.set_speed(2)
+            plc.reader(1), plc.reader(1)    # it has read that value, and publishes it into the void
             plc.is_cut = disconnect_old_owner
         eventually(lambda: plc.readers(1)[-1] != old)
         assert watcher.until("plant/d1/speed", gap=True)["quality"] == "good"
