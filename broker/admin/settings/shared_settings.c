@@ -27,7 +27,7 @@
 #include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"
 
-#define PART_BYTES (256u * 1024)
+#define PART_BYTES (16u * 1024) /* a reader takes parts of any size */
 #define KEY_BYTES  48
 #define RELOAD_MS  3000u
 #define RETRY_MS   5000u
@@ -123,6 +123,16 @@ static void put_note(struct tables_request *r, unsigned long long revision, stru
         tables_request_put(r, TABLES_CONFIG, TABLES_ALWAYS, make_key(key, "note", revision), note);
 }
 
+/* If this node's rows are already those of a later revision, the request fails as a whole. */
+static void put_part_if_changed(struct tables *tables, struct tables_request *r, struct view key, struct view part)
+{
+    struct buffer stored = { 0 };
+
+    if (!tables_get(tables, TABLES_CONFIG, key, &stored) || !view_eq(buffer_view(&stored), part))
+        tables_request_put(r, TABLES_CONFIG, TABLES_ALWAYS, key, part);
+    buffer_fini(&stored);
+}
+
 /* In place of revision `before`; 0: there was none. */
 static enum status commit(struct tables *tables, unsigned long long before, struct view text, struct view note)
 {
@@ -130,14 +140,15 @@ static enum status commit(struct tables *tables, unsigned long long before, stru
     unsigned long          parts = 0;
     char                   key[KEY_BYTES], count[24];
 
+    /* The whole text must fit, because a later change can move every part. */
+    if (!tables_request_has_room(r, KEY_BYTES, text.len + (text.len / PART_BYTES + 4) * KEY_BYTES)) {
+        tables_request_free(r);
+        return ST_LIMIT;
+    }
     for (; text.len > 0; parts++) {
         struct view part = { text.p, min_size(text.len, PART_BYTES) };
 
-        if (!tables_request_has_room(r, KEY_BYTES, part.len + 2 * KEY_BYTES)) {
-            tables_request_free(r);
-            return ST_LIMIT;
-        }
-        tables_request_put(r, TABLES_CONFIG, TABLES_ALWAYS, make_key(key, "text", parts), part);
+        put_part_if_changed(tables, r, make_key(key, "text", parts), part);
         text = view_skip(text, part.len);
     }
     if (before > 0)

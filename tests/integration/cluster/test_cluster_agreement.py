@@ -67,6 +67,19 @@ def test_the_stored_settings_of_one_bootstrapping_node_become_those_of_all(nodes
     assert [ok(node, "conf", "show", "mqtt.max_inflight") for node in nodes] == ["7\n"] * 3
 
 
+def test_settings_of_several_parts_stay_equal_while_they_grow_and_shrink(nodes, api):
+    """Only the parts that differ are replicated."""
+    def change(method, name):
+        rule = {"id": name, "sql": 'SELECT * FROM "t"', "description": name * 20_000}
+        assert (api.post("/rules", rule) if method == "add" else api.delete(f"/rules/{name}")).status < 300
+        files = [node.data_dir / "configs/cluster.hocon" for node in nodes]
+        eventually(lambda: len({path.read_text() for path in files}) == 1)
+        assert (name * 20_000 in files[2].read_text()) == (method == "add")
+
+    for step in "add a", "add b", "add c", "remove a", "remove c", "add c", "remove b", "remove c":
+        change(*step.split())
+
+
 def test_a_half_finished_edit_on_one_node_refuses_a_change(nodes, api):
     whole = nodes[2].conf_file.read_text()
     nodes[2].write_conf(whole + "\nmqtt { max_")
