@@ -64,14 +64,15 @@ static void each_entry(struct conf *conf, entry_fn *fn, struct conf_report *repo
         for (uint32_t t = 0; roots[role] && roots[role]->type == CONF_V_OBJECT && t < roots[role]->count; t++) {
             const struct conf_value *names = roots[role]->items[t];
             struct entry             e = { .role = (enum conduit_role)role, .type = roots[role]->keys[t] };
+            int                      dot = snprintf(e.key, sizeof(e.key), "%s.%.100s", conduit_roots[role], e.type);
 
-            (void)snprintf(e.key, sizeof(e.key), "%s.%.100s", conduit_roots[role], e.type);
             if (names->type != CONF_V_OBJECT)
                 conf_report_at(report, conf, CONF_WARNING, e.key, "ignored: expected NAME { ... }");
             for (uint32_t n = 0; names->type == CONF_V_OBJECT && n < names->count; n++) {
                 e.name = names->keys[n];
                 e.value = names->items[n];
-                (void)snprintf(e.key, sizeof(e.key), "%s.%.100s.%.400s", conduit_roots[role], e.type, e.name);
+                e.key[dot] = '.';
+                *(char *)mempcpy(e.key + dot + 1, e.name, strnlen(e.name, 400)) = '\0';
                 fn(conf, &e, report);
             }
         }
@@ -135,7 +136,7 @@ static void inspect_keys(struct conf *conf, const struct entry *e, struct conf_r
     conf_schema_fn              *parameters;
     char                         key[KEY_MAX + 20];
 
-    if (!t || is_known_good(conf, e)) /* conduit_new() reports an unknown type */
+    if (!t) /* conduit_new() reports an unknown type */
         return;
     if (is_enabled)
         inspect_server_name(conf, e, report);
@@ -195,10 +196,16 @@ static void check_action_references(const struct conf *conf, const struct conf_r
     }
 }
 
+static void inspect_entry(struct conf *conf, const struct entry *e, struct conf_report *report)
+{
+    if (!is_known_good(conf, e))
+        inspect_keys(conf, e, report);
+    check_fallback_references(conf, e, report);
+}
+
 void bridge_find_invalid(struct conf *conf, struct conf_report *report)
 {
-    each_entry(conf, inspect_keys, report);
-    each_entry(conf, check_fallback_references, report);
+    each_entry(conf, inspect_entry, report);
     edge_node_find_invalid(conf, report);
     for (size_t i = 0; i < conf->rule_engine.rules_count; i++)
         check_action_references(conf, &conf->rule_engine.rules[i], report);

@@ -35,7 +35,7 @@ static void note_missing_action(json_t *names, const char *kind, const char *own
 static void note_running(void *running, const char *id, struct rule_counters *counters)
 {
     (void)counters;
-    (void)json_object_set_new(running, id, json_true());
+    buffer_append(running, &id, sizeof(id));
 }
 
 static void check_rule(json_t *names, const struct conf_rule *rule, bool runs)
@@ -57,16 +57,20 @@ static void check_rule(json_t *names, const struct conf_rule *rule, bool runs)
 
 static void check_rules(json_t *names, const struct conf *conf)
 {
-    json_t *running = json_object();
+    struct buffer running = { 0 }; /* IDs, in the order of the settings */
+    size_t        next = 0;
 
-    rules_each_running(note_running, running);
+    rules_each_running(note_running, &running);
     for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
         const struct conf_rule *rule = &conf->rule_engine.rules[i];
+        const char *const      *ids = (const void *)running.data;
+        bool runs = next < buffer_len(&running) / sizeof(*ids) && strcmp(ids[next], rule->id) == 0;
 
+        next += runs;
         if (rule->enable)
-            check_rule(names, rule, json_object_get(running, rule->id) != NULL);
+            check_rule(names, rule, runs);
     }
-    json_decref(running);
+    buffer_fini(&running);
 }
 
 static void check_fallbacks(json_t *names, const struct conduit *action)

@@ -16,7 +16,7 @@
 enum { STOP_MS = 5000 };    /* for threads that wait for their servers */
 
 struct entries {
-    struct conf              *conf;     /* one reference: values point into it */
+    struct conf              *conf;     /* one reference: names and values point into it */
     struct integration_entry *items;
     size_t                    count;
 };
@@ -158,11 +158,9 @@ static void add_entry(struct entries *all, enum conduit_role role, const char *t
 {
     if ((all->count & (all->count - 1)) == 0)    /* the array is full at each power of two */
         all->items = mem_realloc(all->items, max_size(2 * all->count, 1) * sizeof(*all->items));
-    all->items[all->count++] = (struct integration_entry){ .role = role,
-                                                           .type = mem_strdup(type),
-                                                           .name = mem_strdup(name),
-                                                           .value = value,
-                                                           .enable = conduit_entry_is_enabled(value) };
+    all->items[all->count++] = (struct integration_entry){
+        .role = role, .type = type, .name = name, .value = value, .enable = conduit_entry_is_enabled(value)
+    };
 }
 
 static void add_of_type(struct entries *all, enum conduit_role role, const char *type, const struct conf_value *names)
@@ -171,14 +169,23 @@ static void add_of_type(struct entries *all, enum conduit_role role, const char 
         add_entry(all, role, type, names->keys[i], names->items[i]);
 }
 
-static struct entries read_entries(struct conf *conf)
+static const struct conf_value *root_of(const struct conf *conf, enum conduit_role role)
 {
     const struct conf_value *const roots[CONDUIT_ROLES] = { conf->connectors, conf->actions, conf->sources };
-    struct entries                 all = { .conf = conf_ref(conf) };
 
-    for (unsigned role = 0; role < CONDUIT_ROLES; role++)
-        for (uint32_t i = 0; roots[role] && roots[role]->type == CONF_V_OBJECT && i < roots[role]->count; i++)
-            add_of_type(&all, (enum conduit_role)role, roots[role]->keys[i], roots[role]->items[i]);
+    return roots[role];
+}
+
+static struct entries read_entries(struct conf *conf)
+{
+    struct entries all = { .conf = conf_ref(conf) };
+
+    for (enum conduit_role role = 0; role < CONDUIT_ROLES; role++) {
+        const struct conf_value *root = root_of(conf, role);
+
+        for (uint32_t i = 0; root && root->type == CONF_V_OBJECT && i < root->count; i++)
+            add_of_type(&all, role, root->keys[i], root->items[i]);
+    }
     if (conf->sparkplug.edge_node)
         add_entry(&all, CONDUIT_ACTION, EDGE_NODE_TYPE, EDGE_NODE_NAME, conf->sparkplug.edge_node);
     return all;
@@ -224,8 +231,6 @@ static void end(struct entries *all)
     tell_to_stop(all);
     for (size_t i = 0; i < all->count; i++) {
         conduit_free(all->items[i].link);
-        free(all->items[i].type);
-        free(all->items[i].name);
         free(all->items[i].wrong);
     }
     free(all->items);
@@ -330,14 +335,25 @@ bool integration_stop(void)
     return all;
 }
 
+static bool has_id(const struct integration_entry *e, struct view id)
+{
+    size_t colon = strlen(e->type);
+
+    return id.len > colon && id.p[colon] == ':' && view_starts_with(id, view_of(e->type)) &&
+           view_eq_str(view_skip(id, colon + 1), e->name);
+}
+
+/* The settings have an index, so the scan compares pointers. The edge node is not in them. */
 const struct integration_entry *integration_find(enum conduit_role role, struct view id)
 {
+    size_t                   colon = view_find(id, ':');
+    const struct conf_value *names = now.conf ? conf_value_get(root_of(now.conf, role), (struct view){ id.p, colon }) : NULL;
+    const struct conf_value *value = conf_value_get(names, view_skip(id, min_size(colon + 1, id.len)));
+
     for (size_t i = 0; i < now.count; i++) {
         const struct integration_entry *e = &now.items[i];
-        size_t                          colon = strlen(e->type);
 
-        if (e->role == role && id.len > colon && id.p[colon] == ':' && view_starts_with(id, view_of(e->type)) &&
-            view_eq_str(view_skip(id, colon + 1), e->name))
+        if ((!value || e->value == value) && e->role == role && has_id(e, id))
             return e;
     }
     return NULL;

@@ -21,7 +21,7 @@ MUST_USE bool integration_stop(void);
 
 struct integration_entry {
     enum conduit_role           role;
-    char                    *type, *name;
+    const char              *type, *name;
     const struct conf_value *value;      /* in the snapshot in force */
     bool                     enable;
     struct conduit             *link;       /* NULL: disabled, or `wrong` says why */

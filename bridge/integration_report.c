@@ -96,40 +96,36 @@ static void put_time(json_t *o, const struct conf_value *v, const char *name)
 
 struct listing {
     const char *node;
-    struct view id;      /* p NULL: all */
     json_t     *list;
 };
 
 static void add_part(void *arg, const struct integration_entry *e)
 {
     struct listing *l = arg;
-    char           *id = NULL;
-    json_t         *o;
+    json_t         *o = e->link ? settings_of(e->link) : as_written(e->value);
 
-    if (asprintf(&id, "%s:%s", e->type, e->name) < 0)
-        abort();
-    if (!l->id.p || view_eq_str(l->id, id)) {
-        o = e->link ? settings_of(e->link) : as_written(e->value);
-        (void)json_object_set_new(o, "type", json_string(e->type));
-        (void)json_object_set_new(o, "name", json_string(e->name));
-        (void)json_object_set_new(o, "enable", json_boolean(e->enable));
-        put_time(o, e->value, "created_at");
-        put_time(o, e->value, "last_modified_at");
-        put_status(o, e, l->node);
-        if (e->role == CONDUIT_CONNECTOR) {
-            (void)json_object_set_new(o, "actions", users_of(e, CONDUIT_ACTION));
-            (void)json_object_set_new(o, "sources", users_of(e, CONDUIT_SOURCE));
-        }
-        (void)json_array_append_new(l->list, o);
+    (void)json_object_set_new(o, "type", json_string(e->type));
+    (void)json_object_set_new(o, "name", json_string(e->name));
+    (void)json_object_set_new(o, "enable", json_boolean(e->enable));
+    put_time(o, e->value, "created_at");
+    put_time(o, e->value, "last_modified_at");
+    put_status(o, e, l->node);
+    if (e->role == CONDUIT_CONNECTOR) {
+        (void)json_object_set_new(o, "actions", users_of(e, CONDUIT_ACTION));
+        (void)json_object_set_new(o, "sources", users_of(e, CONDUIT_SOURCE));
     }
-    free(id);
+    (void)json_array_append_new(l->list, o);
 }
 
 json_t *bridge_parts(const struct broker *b, enum bridge_part part, struct view id)
 {
-    struct listing l = { b->node_name, id, json_array() };
+    struct listing                  l = { b->node_name, json_array() };
+    const struct integration_entry *e = id.p ? integration_find((enum conduit_role)part, id) : NULL;
 
-    integration_each((enum conduit_role)part, add_part, &l);
+    if (e)
+        add_part(&l, e);
+    else if (!id.p)
+        integration_each((enum conduit_role)part, add_part, &l);
     return l.list;
 }
 

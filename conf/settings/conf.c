@@ -388,9 +388,10 @@ static bool move_to_line(struct conf_value *v, uint32_t line)
 /* An action that yields a rule, or that gets another type, is not usable. */
 static bool is_usable_alone(const struct conf *c, const struct conf_entry_text *entry, const struct conf_report *report)
 {
+    const struct conf_value *entries =
+        entry->type ? conf_member(c->actions, entry->type) : conf_value_at(c->_tree, "rule_engine.rules");
     bool is_whole =
-        entry->type ? c->rule_engine.rules_count == 0 && conf_member(conf_member(c->actions, entry->type), entry->name)
-                    : c->rule_engine.rules_count == 1;
+        conf_member(entries, entry->name) && entries->count == 1 && c->rule_engine.rules_count == (entry->type ? 0 : 1);
 
     return is_whole && report->errors == 0 && !concern_kind(entry, report->items, report->count) &&
            !concern_kind(entry, c->_invalid, c->_invalid_count);
@@ -435,19 +436,15 @@ static void replace_rule(struct conf *c, struct conf_arena *a, const char *id, c
     c->rule_engine.rules_count = count;
 }
 
-/* A copy without `name`, or with `added` in its place at the end. */
+/* A copy without `name`, or with the only member of `added` in its place at the end. Their keys outlive each copy, because they lie in
+ * a loaded snapshot or in that of one entry. */
 static struct conf_value *copy_entries(struct conf_arena *a, const struct conf_value *old, const char *name,
-                                       struct conf_value *added)
+                                       const struct conf_value *added)
 {
-    struct conf_value *copy = conf_only(a, old, "");
-
-    for (uint32_t i = 0; conf_is_object(old) && i < old->count; i++) {
-        if (!name || strcmp(old->keys[i], name) != 0)
-            conf_value_put(a, copy, view_of(old->keys[i]), old->items[i]);
-    }
-    if (added)
-        conf_value_put(a, copy, view_of(name), added);
-    return copy;
+    assert(!added || (added->count == 1 && strcmp(added->keys[0], name) == 0));
+    if (!conf_is_object(old))
+        old = conf_only(a, old, "");
+    return conf_value_with_last(a, old, added ? added->keys[0] : name, added ? added->items[0] : NULL);
 }
 
 /* These two copy every object on the way to the entries, so that `c` does not point into the previous copy. `added` may be NULL,
@@ -455,7 +452,7 @@ static struct conf_value *copy_entries(struct conf_arena *a, const struct conf_v
 static void copy_rules(struct conf *c, struct conf_arena *a, const char *id, const struct conf *added)
 {
     struct conf_value *engine = conf_member(c->_tree, "rule_engine"), *old = conf_member(engine, "rules");
-    struct conf_value *rule = id && added ? conf_member(conf_value_at(added->_tree, "rule_engine.rules"), id) : NULL;
+    struct conf_value *rule = id && added ? conf_value_at(added->_tree, "rule_engine.rules") : NULL;
 
     if (old || rule)
         c->_tree = conf_with(a, c->_tree, "rule_engine", conf_with(a, engine, "rules", copy_entries(a, old, id, rule)));
@@ -472,7 +469,7 @@ static void copy_actions(struct conf *c, struct conf_arena *a, const struct conf
     types = copy_entries(a, c->actions, NULL, NULL);
     for (uint32_t i = 0; i < types->count; i++) {
         const char        *name = entry->type && strcmp(types->keys[i], entry->type) == 0 ? entry->name : NULL;
-        struct conf_value *action = name && added ? conf_member(conf_member(added->actions, entry->type), name) : NULL;
+        struct conf_value *action = name && added ? conf_member(added->actions, entry->type) : NULL;
 
         if (conf_is_object(types->items[i]))
             types->items[i] = copy_entries(a, types->items[i], name, action);

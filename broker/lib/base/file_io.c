@@ -3,12 +3,17 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 enum { READ_BYTES = 64 * KIB };
 
 enum status file_read_fd(int fd, size_t limit, struct buffer *out)
 {
+    struct stat about;
+
+    if (fstat(fd, &about) == 0 && S_ISREG(about.st_mode) && (uint64_t)about.st_size <= min_size(limit, 16 * MIB))
+        (void)buffer_reserve(out, (size_t)about.st_size + READ_BYTES); /* growing would copy it several times */
     while (buffer_len(out) <= limit) {
         ssize_t n = read(fd, buffer_reserve(out, READ_BYTES), READ_BYTES);
 

@@ -36,6 +36,11 @@ void conf_value_put(struct conf_arena *a, struct conf_value *object, struct view
 void conf_value_put_path(struct conf_arena *a, struct conf_value *object, const struct view *names, unsigned count,
                          struct conf_value *v);
 
+/* A copy of a resolved object without `key`, or with `v` under that key at its end. It borrows `key` and the object's keys.
+ * `v` may be NULL, and then so may `key`. */
+struct conf_value *conf_value_with_last(struct conf_arena *a, const struct conf_value *object, const char *key,
+                                        struct conf_value *v);
+
 /* `over` laid over `base`, neither changed; both resolved, either may be NULL. */
 struct conf_value *conf_value_merge(struct conf_arena *a, struct conf_value *base, struct conf_value *over);
 

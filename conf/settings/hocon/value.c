@@ -193,6 +193,40 @@ static void add_field(struct conf_arena *a, struct conf_value *object, const cha
         index_grow(a, object);
 }
 
+/* Zeroes follow the `size` bytes, up to `room`. */
+static void *copy_bytes(struct conf_arena *a, const void *from, size_t size, size_t room)
+{
+    void *to = conf_arena_alloc(a, room);
+
+    return size > 0 ? memcpy(to, from, size) : to;
+}
+
+struct conf_value *conf_value_with_last(struct conf_arena *a, const struct conf_value *object, const char *key,
+                                        struct conf_value *v)
+{
+    struct conf_value *copy = conf_value_new(a, CONF_V_OBJECT, object->file, object->line);
+    uint32_t           removed = key ? find_key(object, view_of(key)) : object->count;
+    size_t             size = object->count * sizeof(void *), index_size = object->_index_size * sizeof(uint32_t);
+
+    assert(object->type == CONF_V_OBJECT);
+    copy->_capacity = object->count + 1;
+    copy->items = copy_bytes(a, object->items, size, size + sizeof(void *));
+    copy->keys = copy_bytes(a, object->keys, size, size + sizeof(void *));
+    if (removed == object->count) { /* every position stays, so no key is hashed again */
+        copy->count = object->count;
+        copy->_weight = object->_weight;
+        copy->_index_size = object->_index_size;
+        copy->_index = copy_bytes(a, object->_index, index_size, index_size);
+    }
+    for (uint32_t i = 0; removed < object->count && i < object->count; i++) {
+        if (i != removed)
+            add_field(a, copy, object->keys[i], object->items[i]);
+    }
+    if (v)
+        add_field(a, copy, key, v);
+    return copy;
+}
+
 struct conf_value *conf_value_get(const struct conf_value *v, struct view key)
 {
     uint32_t i;
