@@ -206,6 +206,8 @@ enum membership_stop {
 };
 /* Whether the node with that name may stop, even without a handover. Before a yes, it waits up to 3 s for replies of the others. */
 enum membership_stop membership_can_stop(struct membership *m, struct view name, struct buffer *why);
+/* The metadata group has no majority without this node and the others that are stopping or down. */
+bool membership_stop_ends_majority(struct membership *m);
 
 enum membership_handover {
     HANDOVER_DONE,       /* or there is no other core that could take anything */

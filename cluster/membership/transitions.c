@@ -283,6 +283,20 @@ bool transitions_can_lose(struct membership *m, uint64_t site)
     return all_groups_pass(m, site, has_majority_without_subject, "", NULL);
 }
 
+/* The roster is empty while a stopping leader hands over, so this goes by the node's own replica. */
+bool membership_stop_ends_majority(struct membership *m)
+{
+    struct cluster_view    v = view_take(m, m->config.site);
+    struct cluster_replica own;
+    unsigned               count = cluster_replica(m->config.cluster, m->config.shards, &own) ? own.count : 0;
+    unsigned               staying = 0;
+
+    for (unsigned i = 0; i < count; i++)
+        staying += stays(&v, own.voters[i]);
+    view_fini(&v);
+    return count > 0 && staying <= count / 2 && !membership_is_replicant(m);
+}
+
 /* ---- may it stop? ---- */
 
 static bool can_do_without_subject(const struct cluster_view *v, uint16_t group, const struct cluster_roster *roster)

@@ -206,7 +206,7 @@ static void count_result(const struct command *c)
 
 static void conclude(struct command *c)
 {
-    if (c->is_repeat && c->in->is_resent) { /* its first copy gets the answer */
+    if (c->is_repeat && c->in->is_resent && !is_from_inbox(c)) { /* its first copy gets the answer */
         free_command(c);
         return;
     }
@@ -295,7 +295,7 @@ static bool is_writer(const struct live_device *d, const struct intake *in)
 
 static const char *why_denied(const struct live_device *d, const struct intake *in)
 {
-    if (d->is_outdated)
+    if (d && d->is_outdated)
         return "the device's settings are wrong, so it takes no commands";
     if (in->is_altered)
         return "a rewrite rule, a transformation or an ExHook server has changed the message, so it has no proved "
@@ -337,16 +337,18 @@ static enum command_result check_command(const struct command *c, struct live_de
         return refuse(detail, COMMAND_INVALID, "a command must not be retained");
     if (c->exp_ms == 0)
         return refuse(detail, COMMAND_INVALID, "a command needs exp, in milliseconds since 1970");
+    if (is_from_inbox(c) && !c->is_recorded && c->in->due_unix_ms <= (int64_t)clock_unix_ms())
+        return refuse(detail, COMMAND_EXPIRED, "no owner of the device took it before its exp, or within a minute");
     if (!d)
         return refuse(detail, COMMAND_OFFLINE, "the device has been removed");
     if (!is_writer(d, c->in))
         return refuse(detail, COMMAND_DENIED, why_denied(d, c->in));
+    if (c->in->is_resent) /* its first copy may have been answered without a record */
+        return refuse(detail, COMMAND_FAILED, "the first copy of this QoS 2 message was refused or lost; use a new id");
     if (!live_device_find_tag(d, name, &out->tag))
         return refuse(detail, COMMAND_INVALID, "the device has no such tag");
     if (left_ms <= 0)
         return refuse(detail, COMMAND_EXPIRED, "its exp, which counts milliseconds since 1970, has passed");
-    if (is_from_inbox(c) && !c->is_recorded && c->in->due_unix_ms <= (int64_t)clock_unix_ms())
-        return refuse(detail, COMMAND_EXPIRED, "it has waited a minute for a node that reads the device");
     if (store_clock_age_is_unknown(1))
         return refuse(detail, COMMAND_FAILED, "the broker's clock has not been set, so exp cannot be checked");
     if (!c->iat_ms && left_ms > UNDATED_LIFE_MAX_MS)
@@ -398,7 +400,7 @@ static void on_id_recorded(void *command, enum status st, UNUSED void *worker)
     enum command_result    result = COMMAND_FAILED;
 
     c->is_recorded = st == ST_OK || (st == ST_EXISTS && has_own_pending_row(c));
-    if (!c->is_recorded && is_from_inbox(c)) {
+    if (!c->is_recorded && st != ST_LIMIT && is_from_inbox(c)) { /* a row that is too large stays so */
         return_to_inbox(c);
         return;
     }
@@ -577,7 +579,7 @@ static void on_put_in_inbox(void *command, enum status st, UNUSED void *worker)
 
     intake_release(c->in, st == ST_OK || st == ST_LIMIT);
     if (st == ST_LIMIT)
-        conclude_with(c, COMMAND_FAILED, "there is no memory to record its id");
+        conclude_with(c, COMMAND_FAILED, "its id could not be recorded");
     else
         free_command(c);
 }
@@ -598,15 +600,15 @@ static void pass_to_owner(struct command *c)
 
     if (is_known && (!row.is_pending || c->in->is_resent || problem))
         conclude_as_repeat(c, &row);
-    else if (problem)
-        conclude_with(c, COMMAND_FAILED, problem);
+    else if (problem) /* the first copy of a resent one may be in the inbox */
+        conclude_with(c, c->in->is_resent ? COMMAND_UNKNOWN : COMMAND_FAILED, problem);
     else
         inbox_put(c->in, due_ms, on_put_in_inbox, c);
     buffer_fini(&storage);
 }
 
 /* A sender who is denied neither uses up an id nor learns its result. A command in the inbox has passed the first checks, and its
- * device may be gone. */
+ * device may be gone. Any other may be for a device of another node. */
 void commands_receive(struct intake *in)
 {
     struct live_device *d = service_find(in->device);
@@ -618,7 +620,7 @@ void commands_receive(struct intake *in)
     c = new_command();
     c->in = in;
     read_message(c);
-    if (!in->row && !is_writer(d, in)) {
+    if (!in->row && intake_is_denied(in)) {
         conclude_with(c, COMMAND_DENIED, why_denied(d, in));
     } else if (buffer_len(&c->key) == 0) {
         c->is_repeat = in->is_resent;

@@ -2,7 +2,7 @@
 /*
  * devices.h - the section `devices` in a running broker.
  *
- * Without devices it has no process, thread, timer or watched hook. With them, everything happens on the last worker.
+ * Without devices in the cluster it has no process, thread, timer or watched hook. With them, everything happens on the last worker.
  */
 #include <jansson.h>
 

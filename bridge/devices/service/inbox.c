@@ -13,7 +13,6 @@
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 
 enum { LAYOUT = 1, ROWS_MAX = 10000 };
 #define KIND "c"
@@ -52,14 +51,10 @@ static const char *device_of(const struct inbox_row *row)
 
 const char *inbox_problem(void)
 {
-    if (!node_state_all_know(service.broker->state, LINK_FEATURE_0_8))
-        return "the cluster reads no devices until its feature level is raised";
-    if (tables_count(tables(), TABLES_DEVICE_INBOX) >= ROWS_MAX)
-        return "too many commands are under way";
-    return NULL;
+    return tables_count(tables(), TABLES_DEVICE_INBOX) >= ROWS_MAX ? "too many commands are under way" : NULL;
 }
 
-/* The log index orders the commands of different nodes without their clocks. */
+/* The log index orders the commands of different nodes without their clocks. A resent one must follow its first copy. */
 void inbox_put(const struct intake *in, int64_t due_unix_ms, tables_done_fn *done, void *arg)
 {
     static uint64_t        number;
@@ -71,13 +66,14 @@ void inbox_put(const struct intake *in, int64_t due_unix_ms, tables_done_fn *don
     if (intake_correlation_data(in).p)
         props_put_view(&props, PROP_CORRELATION_DATA, intake_correlation_data(in));
     number = max_u64(number + 1, 1000 * clock_unix_ms());
-    buffer_printf(&key, KIND "%s%c%016" PRIx64 "%016" PRIx64 "%s", in->device, '\0', tables_index(tables()), number,
-                  service.broker->node_name);
+    buffer_printf(&key, KIND "%s%c%016" PRIx64 "%016" PRIx64 "%s", in->device, '\0',
+                  in->is_resent ? UINT64_MAX : tables_index(tables()), number, service.broker->node_name);
     put_le(&value, LAYOUT, 1);
     put_le(&value, (uint64_t)due_unix_ms, 8);
     put_le(&value, message_published_unix_ms(in->message), 8);
     put_le(&value, (in->message->flags & MESSAGE_RETAIN) != 0, 1);
     put_le(&value, in->is_link, 1);
+    put_le(&value, in->is_resent, 1);
     put_le_view(&value, message_topic(in->message), 4);
     put_le_view(&value, message_payload(in->message), 4);
     put_le_view(&value, buffer_view(&props), 4);
@@ -113,6 +109,7 @@ static struct intake *read_intake(struct inbox_row *row, struct view value)
     parts.published_unix_ms = read_le(&c, 8);
     parts.flags = read_u8(&c) ? MESSAGE_RETAIN : 0;
     in->is_link = read_u8(&c);
+    in->is_resent = read_u8(&c);
     parts.topic = read_le_view(&c, 4);
     parts.payload = read_le_view(&c, 4);
     parts.props = read_le_view(&c, 4);

@@ -5,7 +5,7 @@
  *   any node: inbox_put() ──► row ──► the owner: commands_receive() ──► the answer is stored ──► inbox_finish()
  *
  *   key      "c" | device | NUL | log index, number and node of its arrival, as text
- *   value    layout:1 (1) | due:8 | published:8 | retained:1 | is_link:1 | the texts of struct intake, each with length:4
+ *   value    layout:1 (1) | due:8 | published:8 | retained:1 | is_link:1 | is_resent:1 | the texts of struct intake, each with length:4
  *
  * A row stays until its answer is stored, so the next owner takes what the last one has left. It may thus be taken twice, and
  * only command_log.h prevents a second write. If the device has no owner when a command is due, the leader of the tables takes it,

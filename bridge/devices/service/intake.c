@@ -7,11 +7,16 @@
 #include "auth/authorize.h"
 #include "bridge/devices/service/commands.h"
 #include "bridge/devices/service/gateway.h"
+#include "broker/core/broker.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/core/routing/publish.h"
+#include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/lib/mqtt/topic.h"
+#include "broker/store/node_state.h"
+#include "cluster/membership/membership.h"
+#include "cluster/tables/tables.h"
 
 #define COMMAND_LEVEL "/cmd"
 
@@ -20,7 +25,9 @@ static struct {
     json_t          *device_topics GUARDED_BY(lock); /* topic: {"name", "writers": {sender: true}} */
     json_t          *source_filters GUARDED_BY(lock);
     atomic_bool      has_sources;
-    bool             is_watching;
+    bool             is_watching, is_sharing; /* the latter: own_row is being stored, or is too large */
+    char            *own_row;                 /* NULL: this node has no devices */
+    json_t          *other_rows;              /* as strings; the first that has a topic counts */
 } routes = { .lock = PTHREAD_RWLOCK_INITIALIZER };
 
 static bool intercept_denied(struct worker *w, struct publish_request *r, struct message *m);
@@ -36,7 +43,8 @@ static json_t *route_of(const struct live_device *d)
 
 void intake_follow_devices(void)
 {
-    json_t *topics = service.count ? json_object() : NULL, *filters = service.count ? json_array() : NULL;
+    bool    has_any = !service.is_stopped && service.count + json_array_size(routes.other_rows) > 0;
+    json_t *topics = has_any ? json_object() : NULL, *filters = has_any ? json_array() : NULL;
 
     for (size_t i = 0; i < service.count; i++) {
         const struct device_settings *s = service.devices[i]->settings;
@@ -45,6 +53,12 @@ void intake_follow_devices(void)
         if (s->source_topic)
             (void)json_array_append_new(filters, json_string_nocheck(s->source_topic));
     }
+    free(routes.own_row);
+    routes.own_row = service.count > 0 ? json_dumps(topics, JSON_COMPACT) : NULL;
+    routes.is_sharing = false;
+    for (size_t i = 0; i < json_array_size(routes.other_rows); i++)
+        (void)json_object_update_missing_new(
+            topics, json_loads(json_string_value(json_array_get(routes.other_rows, i)), 0, NULL));
     (void)pthread_rwlock_wrlock(&routes.lock);
     json_decref(routes.device_topics);
     json_decref(routes.source_filters);
@@ -52,11 +66,46 @@ void intake_follow_devices(void)
     routes.source_filters = filters;
     (void)pthread_rwlock_unlock(&routes.lock);
     atomic_store(&routes.has_sources, json_array_size(filters) > 0);
-    if (routes.is_watching != (service.count > 0))
-        hook_watch_message_routed(service.count > 0);
-    routes.is_watching = service.count > 0;
-    publish_set_interceptor(service.count > 0 ? intercept_denied : NULL);
+    if (routes.is_watching != has_any)
+        hook_watch_message_routed(has_any);
+    routes.is_watching = has_any;
+    publish_set_interceptor(has_any ? intercept_denied : NULL);
     service.observer.devices_changed();
+}
+
+static void on_shared(UNUSED void *arg, enum status st, UNUSED void *worker)
+{
+    routes.is_sharing = st == ST_LIMIT;
+}
+
+/* The row of a node that is down may be outdated, so it comes last. */
+static void exchange_row(void *tables, const struct member_node *node)
+{
+    struct view   own = view_of(routes.own_row ? routes.own_row : "");
+    struct buffer key = { 0 }, row = { 0 };
+
+    buffer_printf(&key, ".routes/%s", node->name);
+    if (tables_get(tables, TABLES_DEVICE_STATES, buffer_view(&key), &row) && buffer_len(&row) > 0 && !node->is_self)
+        (void)json_array_insert_new(routes.other_rows, node->up ? 0 : json_array_size(routes.other_rows),
+                                    json_stringn_nocheck(buffer_view(&row).p, buffer_len(&row)));
+    if (node->is_self && !routes.is_sharing && !view_eq(buffer_view(&row), own)) {
+        routes.is_sharing = true;
+        tables_put(tables, TABLES_DEVICE_STATES, buffer_view(&key), own, &service_worker()->mailbox, on_shared, NULL);
+    }
+    buffer_fini(&key);
+    buffer_fini(&row);
+}
+
+bool intake_exchange_routes(void)
+{
+    json_t *before = routes.other_rows;
+
+    routes.other_rows = json_array();
+    membership_each(service.broker->state->membership, exchange_row, service.broker->state->tables);
+    if (!json_equal(before, routes.other_rows))
+        intake_follow_devices();
+    json_decref(before);
+    return routes.is_watching;
 }
 
 /* ---- on the service's worker ---- */
@@ -128,7 +177,9 @@ bool intake_has_proved_sender(const struct intake *in)
 /* With the lock held, or on the service's worker. NULL: it is no device's topic for commands. */
 static const json_t *route_of_command(struct view topic)
 {
-    return json_object_getn(routes.device_topics, topic.p, topic.len - strlen(COMMAND_LEVEL));
+    return service_is_below_level()
+               ? NULL
+               : json_object_getn(routes.device_topics, topic.p, topic.len - strlen(COMMAND_LEVEL));
 }
 
 static const char *device_of_command(struct view topic)
@@ -170,7 +221,7 @@ static bool is_from_gateway(struct view topic)
 {
     bool found = false;
 
-    if (!atomic_load_explicit(&routes.has_sources, memory_order_relaxed))
+    if (!atomic_load_explicit(&routes.has_sources, memory_order_relaxed) || service_is_below_level())
         return false;
     (void)pthread_rwlock_rdlock(&routes.lock);
     for (size_t i = 0; i < json_array_size(routes.source_filters) && !found; i++)
@@ -271,6 +322,15 @@ static struct intake *new_intake(struct worker *w, const struct publish_request 
 
 static void post_intake(struct worker *w, struct publish_request *r, struct intake *in)
 {
+    static _Atomic uint64_t
+        recent[4096]; /* QoS 2 commands: a session that was away may no longer have their receipts */
+
+    if (in->is_command && r && r->client_qos == 2) {
+        uint64_t digest =
+            hash_view(message_topic(in->message)) + hash_view(message_payload(in->message)) + r->packet_id;
+
+        in->is_resent |= atomic_exchange(&recent[digest % ARRAY_LEN(recent)], digest) == digest && r->dup;
+    }
     in->_hold = delay_acknowledgement(w, r);
     if (in->is_command)
         in->response_topic = response_topic_of(w, r, in->message);
@@ -278,7 +338,7 @@ static void post_intake(struct worker *w, struct publish_request *r, struct inta
     mailbox_post(&service_worker()->mailbox, &in->letter);
 }
 
-static bool is_denied(const struct intake *in)
+bool intake_is_denied(const struct intake *in)
 {
     const json_t *writers;
     bool          denied;
@@ -287,10 +347,10 @@ static bool is_denied(const struct intake *in)
     writers = json_object_get(route_of_command(message_topic(in->message)), "writers");
     denied = writers && !(intake_has_proved_sender(in) && json_object_get(writers, in->sender));
     (void)pthread_rwlock_unlock(&routes.lock);
-    return denied;
+    return denied || in->is_withheld;
 }
 
-/* A repeated QoS 2 command is not routed again. If it is denied, its first copy has been answered. Otherwise that copy's
+/* A repeated QoS 2 command is not routed again. If it is denied, its first copy gets the answer. Otherwise that copy's
  * id may not be on disk yet, and the node that has it may fail. */
 static bool intercept_denied(struct worker *w, struct publish_request *r, struct message *m)
 {
@@ -300,7 +360,7 @@ static bool intercept_denied(struct worker *w, struct publish_request *r, struct
     if (!is_for_service(r, m) || !is_command(message_topic(m)))
         return service.observer.intercept(w, r, m);
     in = new_intake(w, r, m, true);
-    in->is_withheld = denied = is_denied(in);
+    in->is_withheld = denied = intake_is_denied(in);
     in->is_resent = r && r->again;
     if (denied != in->is_resent)
         post_intake(w, r, in);
@@ -334,7 +394,7 @@ static struct intake *new_carried_command(struct worker *w, const struct publish
     buffer_printf(&topic, "%.*s" COMMAND_LEVEL, VIEW_ARG(device_topic));
     m = message_new(&(struct message_parts){ .topic = buffer_view(&topic), .payload = json, .now_ms = w->now_ms });
     in = new_intake(w, r, m, true);
-    in->is_withheld = is_denied(in);
+    in->is_withheld = intake_is_denied(in);
     message_unref(m);
     buffer_fini(&topic);
     return in;

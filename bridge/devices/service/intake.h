@@ -23,7 +23,7 @@ struct intake {
     bool  is_link;
     bool  is_withheld; /* it was not routed, so it is denied even if `writers` has changed since */
     bool  is_altered;  /* as in publish_request */
-    bool  is_resent;   /* a QoS 2 message that was routed before, though perhaps not recorded */
+    bool  is_resent;   /* a QoS 2 message that came before: it waits for its id to be stored, and is never executed */
     char *device;
     char *proof;          /* who has proved the user name; or NULL */
     char *sender;         /* the user name, "link:NAME", or a word for the way that it came */
@@ -47,6 +47,10 @@ bool intake_submit_command(struct worker *w, struct publish_request *r, struct v
 bool intake_denies(struct worker *w, const struct publish_request *r, struct view device_topic);
 /* After service.devices has changed. */
 void intake_follow_devices(void);
+/* Shares this node's command topics and writers, and reads those of the other members. False: nobody has a device. */
+bool intake_exchange_routes(void);
+/* Whether the sender of a command is outside `writers`. Thread: any. */
+bool intake_is_denied(const struct intake *in);
 /* What the message has caused is on disk, or never will be. Only the first call counts. */
 void intake_release(struct intake *in, bool stored);
 /* Releases it too. */

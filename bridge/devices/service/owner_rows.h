@@ -6,6 +6,7 @@
  *   C/UNIT/SESSION             enum candidate_rank    this node has settings for the unit
  *   L/SESSION/NUMBER           its count of renewals  this node has a lease
  *   O/UNIT and O/DEVICE        the epoch              this node is the owner
+ *   S                          0                      this node's planned stop will end the majority
  *
  *   value    session:8 | number:8 | node.name         little-endian; in a key, both are 16 hexadecimal digits
  *
@@ -16,7 +17,7 @@
 #include "broker/lib/base/buffer.h"
 #include "cluster/tables/tables.h"
 
-enum owner_row_kind { ROW_CANDIDATE = 'C', ROW_LEASE = 'L', ROW_OWNER = 'O' };
+enum owner_row_kind { ROW_CANDIDATE = 'C', ROW_LEASE = 'L', ROW_OWNER = 'O', ROW_STOP = 'S' };
 
 /* The lowest wins. */
 enum candidate_rank {

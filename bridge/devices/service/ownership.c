@@ -14,7 +14,7 @@
 #include "broker/lib/base/random.h"
 #include "broker/store/durable_store.h"
 #include "broker/store/node_state.h"
-#include "cluster/link/links.h"
+#include "cluster/membership/membership.h"
 
 enum {
     RENEW_MS = 1000,
@@ -31,12 +31,14 @@ enum {
 static struct {
     uint64_t             session, lease_end_ms;
     uint64_t             proposed_ms, plan_ms, planned_index;
+    uint64_t             stop_session, pause_end_ms; /* of the last ROW_STOP; no device is read until then */
     bool                 is_proposing;
     bool                 is_certain; /* the last change was committed, so none is in doubt */
     struct owner_rows    rows;
     struct lease_holder *nodes;
     size_t               node_count;
 } self;
+static const struct owner_key stop_key = { { ROW_STOP } };
 
 static struct tables *tables(void)
 {
@@ -67,6 +69,11 @@ uint64_t ownership_lease_end_ms(void)
 static bool has_lease(void)
 {
     return !service_is_clustered() || clock_boottime_ms() < self.lease_end_ms;
+}
+
+static bool is_paused(void)
+{
+    return clock_boottime_ms() < self.pause_end_ms;
 }
 
 bool ownership_is_held(const struct live_device *d)
@@ -105,8 +112,9 @@ static void repeat_readings(void)
 /* While a renewal is being applied, a session has two rows; the later one counts. */
 static void observe_leases(uint64_t now_ms)
 {
-    struct lease_holder *nodes = NULL;
-    size_t               count = 0;
+    const struct owner_row *stop = owner_rows_find(&self.rows, stop_key);
+    struct lease_holder    *nodes = NULL;
+    size_t                  count = 0;
 
     for (size_t i = 0; i < self.rows.count; i++) {
         const struct owner_row    *row = &self.rows.items[i];
@@ -122,6 +130,10 @@ static void observe_leases(uint64_t now_ms)
             repeat_readings();
         }
         node.is_steady = now_ms >= node.first_seen_ms + STEADY_MS && now_ms < node.renewed_ms + 2 * RENEW_MS;
+        if (stop && stop->session == node.session) {
+            self.stop_session = node.session;
+            self.pause_end_ms = node.renewed_ms + EXPIRY_MS;
+        }
         count -= count > 0 && nodes[count - 1].session == row->session;
         nodes = mem_realloc(nodes, (count + 1) * sizeof(node));
         nodes[count++] = node;
@@ -190,7 +202,7 @@ static void follow_plan(struct live_device *d, uint64_t now_ms)
     const struct owner_row *owner = find_owner(d->settings->name);
     bool                    is_to_own = is_mine(owner) && is_mine(find_owner(d->candidacy.unit)) && is_chosen(d);
     bool                    follows_nodes = d->gateway || (d->process != NULL) == candidacy_is_allowed(d->settings);
-    bool may_start = self.is_certain && has_lease() && !service.is_closing &&
+    bool may_start = self.is_certain && has_lease() && !service.is_closing && !is_paused() &&
                      (candidacy_is_allowed(d->settings) || now_ms >= d->role_ms + STAND_IN_MS);
 
     if (d->role == ROLE_STANDBY && is_to_own && may_start) {
@@ -199,6 +211,10 @@ static void follow_plan(struct live_device *d, uint64_t now_ms)
         set_role(d, ROLE_OWNER, now_ms);
     } else if (d->role == ROLE_OWNER && !(is_to_own && follows_nodes)) {
         log_info(NULL, "device_handed_over device=%s", d->settings->name);
+        set_role(d, ROLE_LEAVING, now_ms);
+    } else if (d->role == ROLE_STANDBY && is_paused() && is_chosen(d) &&
+               !(owner && owner->session == self.stop_session)) {
+        /* It was being handed over to this node, so no other publishes `stopped`. */
         set_role(d, ROLE_LEAVING, now_ms);
     }
 }
@@ -215,7 +231,7 @@ static void wind_down(struct live_device *d, uint64_t now_ms)
         log_warn(NULL, "device_lease_ended device=%s", d->settings->name);
         set_role(d, ROLE_STOPPED, now_ms);
     } else if (d->role == ROLE_LEAVING && has_finished(d, now_ms)) {
-        if (service.is_closing && !has_successor(d))
+        if (is_paused() || (service.is_closing && !has_successor(d)))
             service_set_offline(d, "stopped", "the broker has stopped");
         set_role(d, ROLE_STOPPED, now_ms);
     }
@@ -246,7 +262,7 @@ static bool want_rows_of(struct tables_request *r, const struct live_device *d, 
     bool                    is_free = (!unit || is_mine(unit)) && (!device || is_mine(device));
     bool                    claims = may_claim && is_free && is_chosen(d), has_changes = false;
 
-    if (!service.is_closing)
+    if (!service.is_closing && !is_paused())
         has_changes = want_row(r, owner_key_of_candidate(d->candidacy.unit, self.session), candidacy_rank(d, now_ms));
     if (claims || (d->role != ROLE_STANDBY && unit))
         has_changes |= want_row(r, owner_key_of_owner(view_of(d->candidacy.unit)), self.planned_index);
@@ -319,18 +335,37 @@ static bool is_active(void)
     return found;
 }
 
+/* This node stays until the others have published `stopped`, and have given up their leases. */
+static bool is_to_stop_others(const struct lease_holder *own)
+{
+    const struct owner_row *stop = owner_rows_find(&self.rows, stop_key);
+
+    return service.is_closing && self.node_count > (own != NULL) &&
+           (stop ? is_mine(stop) : membership_stop_ends_majority(service.broker->state->membership));
+}
+
+/* A leader without devices has a lease too, so that it can end those of failed nodes. */
+static bool wants_lease(const struct lease_holder *own)
+{
+    bool has_work = service.count > 0 || (tables_are_led_here(tables()) && self.node_count > (own != NULL));
+
+    return (has_work && !service.is_closing && !is_paused()) || is_to_stop_others(own);
+}
+
 /* The lease rows come last, so whoever sees the new one sees the whole change. */
 static void propose_changes(const struct lease_holder *own, uint64_t now_ms)
 {
     struct tables_request *r = tables_request_new();
-    bool renews = (service.count > 0 && !service.is_closing) || is_active();
-    bool may_claim = own && !service.is_closing && now_ms >= own->first_seen_ms + FIRST_CLAIM_MS;
+    bool renews = wants_lease(own) || is_active();
+    bool may_claim = own && !service.is_closing && !is_paused() && now_ms >= own->first_seen_ms + FIRST_CLAIM_MS;
     bool is_due = !renews || !self.is_certain || now_ms >= self.proposed_ms + RENEW_MS;
 
     if (!own)
         self.session = random_u64() | 1;
     for (size_t i = 0; i < service.count; i++)
         is_due |= want_rows_of(r, service.devices[i], may_claim, now_ms);
+    if (renews && is_to_stop_others(own))
+        is_due |= want_row(r, stop_key, 0);
     if (own && service.unstored_changes == 0) /* `removed` must not follow the next owner's messages */
         is_due |= delete_rows(r, self.session);
     if (own && has_lease())
@@ -365,7 +400,7 @@ static void plan(uint64_t now_ms)
         if (own)
             follow_plan(service.devices[i], now_ms);
     }
-    if (own || (service.count > 0 && !service.is_closing && !is_active()))
+    if (own || (wants_lease(own) && !is_active()))
         propose_changes(own, now_ms);
 }
 
@@ -373,18 +408,20 @@ void ownership_tick(void)
 {
     uint64_t now_ms = clock_boottime_ms();
 
-    if (!service_is_clustered() || !node_state_all_know(service.broker->state, LINK_FEATURE_0_8))
+    if (!service_is_clustered() || service_is_below_level())
         return;
     for (size_t i = 0; i < service.count; i++)
         wind_down(service.devices[i], now_ms);
-    if (!self.is_proposing && (now_ms >= self.plan_ms || tables_index(tables()) != self.planned_index))
+    if (!self.is_proposing &&
+        (service.is_closing || now_ms >= self.plan_ms || tables_index(tables()) != self.planned_index))
         plan(now_ms);
     processes_settle();
 }
 
 bool ownership_is_idle(void)
 {
-    return !service_is_clustered() || (!has_lease() && !self.is_proposing);
+    return !service_is_clustered() ||
+           (!has_lease() && !self.is_proposing && !(is_paused() && service_worker()->conf->federation.links_count > 0));
 }
 
 void ownership_stop(void)

@@ -33,6 +33,6 @@ bool ownership_is_current(void);
 
 /* Ten times a second. While the service closes, it hands all devices over. */
 void ownership_tick(void);
-/* This node has no lease and waits for no commit. */
+/* This node has no lease and waits for no commit. While the majority ends, a site stays so that its link sends `stopped`. */
 bool ownership_is_idle(void);
 void ownership_stop(void);

@@ -499,7 +499,7 @@ static bool has_section(const struct conf *conf)
     return conf->devices && (conf->devices->count > 0 || conf_value_is_scalar(conf->devices));
 }
 
-static bool is_below_level(void)
+bool service_is_below_level(void)
 {
     return service_is_clustered() && !node_state_all_know(service.broker->state, LINK_FEATURE_0_8);
 }
@@ -510,7 +510,7 @@ void devices_find_invalid(const struct conf *conf, struct conf_report *report)
 
     if (!has_section(conf))
         return;
-    if (service.broker && service.broker->state && is_below_level())
+    if (service.broker && service.broker->state && service_is_below_level())
         conf_report_at(report, conf, CONF_INVALID, "devices", "%s", BELOW_LEVEL);
     section_read(conf, node_state_expects_peers(conf->data_dir, conf), report, &list);
     device_list_fini(&list);
@@ -545,7 +545,7 @@ static struct change *read_change(const struct conf *conf)
     c = mem_zalloc(sizeof(*c));
     conf_report_init(&report);
     section_read(conf, service_is_clustered(), &report, &c->list);
-    if (has_section(conf) && is_below_level())
+    if (has_section(conf) && service_is_below_level())
         log_error(NULL, "devices_refused reason=\"%s\"", BELOW_LEVEL);
     for (const struct conf_issue *n = report.items; n < report.items + report.count; n++)
         log_at(n->severity == CONF_INVALID ? LOG_ERROR : LOG_WARN, NULL,
@@ -584,12 +584,21 @@ static void on_conf_changed(UNUSED struct broker *b, UNUSED const struct conf *b
 
 /* ---- start and end ---- */
 
+/* A node without devices also takes commands for the others, and sweeps their tables while it leads them. */
+static void follow_other_nodes(struct worker *w)
+{
+    if (w == service_worker() && service_is_clustered() && !service_is_below_level() && !service.is_closing &&
+        intake_exchange_routes())
+        start_timer(w);
+}
+
 static void on_worker_started(struct worker *w)
 {
-    if (w != service_worker() || !life.first)
-        return;
-    apply_change(w, life.first);
-    life.first = NULL;
+    if (w == service_worker() && life.first) {
+        apply_change(w, life.first);
+        life.first = NULL;
+    }
+    follow_other_nodes(w);
 }
 
 static void on_last_states_stored(UNUSED void *arg, UNUSED bool stored)
@@ -623,7 +632,7 @@ void devices_close(void)
 {
     struct timespec until = clock_deadline(CLOCK_MONOTONIC, 2 * (uint64_t)CLOSE_TICKS * TICK_MS);
 
-    if (!life.is_in_use)
+    if (!life.is_in_use && !service_is_clustered())
         return;
     (void)sem_init(&life.closed, 0, 0);
     worker_call(service_worker(), begin_close, NULL);
@@ -665,6 +674,7 @@ void devices_start(struct broker *b, devices_audit_fn *audit)
     hook_add_store_ready(on_store_ready);
     hook_add_conf_changed(on_conf_changed);
     hook_add_worker_started(on_worker_started);
+    hook_add_worker_tick(follow_other_nodes);
     hook_add_worker_stopped(on_worker_stopped);
     hook_add_workers_ended(on_workers_ended);
 }

@@ -6,6 +6,7 @@
  *
  *   key      device
  *   value    layout:1 (1) | epoch:8 | enum device_state:1 | bad tags:4 | reason
+ *   key      ".routes/" | node.name, with that node's command topics and writers as JSON (intake.c)
  *
  * Threads    the service's worker.
  */

@@ -8,9 +8,9 @@ import pytest
 
 from support.nodes.api import Api
 from support.nodes.broker import ROOT, Broker
-from support.nodes.cluster import Cluster
+from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ctl, ok, run
-from support.nodes.devices import USERS, Watcher, command, login
+from support.nodes.devices import USERS, Watcher, command, login, resend, send_and_hang_up
 from support.nodes.federation_peers import accepting, client, linking
 from support.servers.authority import Authority
 from support.servers.modbus import Relay, tcp_server
@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("cluster_device_commands
 
 TOPIC = "plant/basel/press"
 CMD, ANSWERS = f"{TOPIC}/cmd", f"{TOPIC}/cmd_resp"
+WITHOUT_DEVICES = USERS + "durable.shards = 1, node.workers = 1\n"
 LASTING = {"clean": False, "properties": {"session_expiry_interval": 600}}
 
 
@@ -36,7 +37,7 @@ def plc(port):
 
 
 def settings(plc):
-    return USERS + f"""durable.shards = 1, node.workers = 1
+    return WITHOUT_DEVICES + f"""
         devices.press {{
           driver = modbus, topic = "{TOPIC}", tcp = "127.0.0.1:{plc.port}", timeout = 30s, period = 1h, writers = [scada, "link:cloud"]
           tags.speed {{ address = 0, writable = true, max = 3000 }}
@@ -170,6 +171,107 @@ def test_a_planned_stop_loses_no_command_and_a_silent_owner_makes_the_state_unkn
         for device in (api.get("/devices").json[0], api.get("/devices/press").json):
             assert (device["state"], device["tag_count"], "bad_tags" in device) == ("unknown", 2, False)
         assert api.get("/devices/press/read", address="speed").status == 503
+
+
+def test_a_resent_qos_2_command_is_not_executed_after_its_first_copy_was_denied(plc):
+    with Cluster(3, settings(plc)) as nodes:
+        _, (node, _) = split_by_role(nodes)
+        answers, first = Watcher(login(node, "answers", ANSWERS)), command("a", "speed", 1)
+        send_and_hang_up(node, "guest", CMD, first)
+        assert answers.next(ANSWERS) == {"id": "a", "result": "denied"}
+        for each in nodes:
+            each.change("writers = [scada,", "writers = [guest, scada,")
+        eventually(lambda: all(" reloaded " in each.log_text() for each in nodes))
+        node.barrier()
+        resend(node, "guest", CMD, first)
+        assert answers.next(ANSWERS) == {"id": "a", "result": "failed"}
+
+        last = command("b", "speed", 3)
+        send_and_hang_up(node, "guest", CMD, last)
+        resend(node, "guest", CMD, last)
+        assert (answers.next(ANSWERS), written(plc)) == ({"id": "b", "result": "ok"}, [3])
+
+
+def test_a_command_whose_id_cannot_be_recorded_fails(plc):
+    with Cluster(3, settings(plc) + "mqtt.strict_mode = false") as nodes:
+        node, _ = split_by_role(nodes)
+        answers = Watcher(login(node, "answers", ANSWERS))
+        escaped = "\1" * 50_000    # six times as long in the row of the id
+        login(node, escaped).publish(CMD, command("large", "speed", 2, 20), 1, properties=[("response_topic", escaped)])
+        assert answers.next(ANSWERS) == {"id": "large", "result": "failed"}
+        assert not written(plc)
+
+
+def test_nodes_without_the_device_take_its_commands_also_while_its_node_is_down(plc, tmp_path):
+    """The first node alone has the device. The leader of the tables has the link, and answers what has expired."""
+    authority = Authority(tmp_path, "sites")
+    topics = f'up = [{{ topic = "{ANSWERS}" }}], down = [{{ topic = "{CMD}" }}]'
+    with Broker(accepting(authority)) as cloud:
+        link = linking(authority, "basel", f"127.0.0.1:{cloud.port('ssl:sites')}", topics)
+        cluster = Cluster(3, link, make=lambda number, conf: Node(conf + (WITHOUT_DEVICES if number else settings(plc))), timeout_scale=1)
+        with cluster as nodes:
+            owner, others = split_by_role(nodes)
+            for node in others:    # until it has read the topic
+                with login(node, "guest", ANSWERS, username="guest") as guest:
+                    eventually(lambda guest=guest: guest.publish(CMD, b"", 1) and guest.has_packet())
+            answers, copies = Watcher(login(others[0], "answers", ANSWERS, **LASTING)), login(others[0], "copies", CMD, **LASTING)
+            login(others[1], "guest", username="guest").publish(CMD, command("guest", "speed", 9), 1)
+            assert answers.until(ANSWERS, id="guest")["result"] == "denied"
+            for n, node in enumerate(others):
+                login(node, f"sender{n}").publish(CMD, command(f"c{n}", "speed", n), 1)
+                assert answers.until(ANSWERS, id=f"c{n}")["result"] == "ok"
+            assert json.loads(copies.message().payload)["id"] == "c0"
+
+            mes = Watcher(client(cloud, "mes", ANSWERS))
+            eventually(lambda: "federation_connected" in cloud.log_text())
+            owner.kill9()
+            mes.client.publish(CMD, command("late", "speed", 9, 1), 1)
+            assert mes.until(ANSWERS, id="late")["result"] == "expired"
+            mes.client.publish(CMD, command("waits", "speed", 2), 1)
+            cluster.start(owner)
+            assert (mes.until(ANSWERS, id="waits")["result"], written(plc)) == ("ok", [0, 1, 2])
+
+            owner.stop()
+            owner.write_conf(owner.conf_file.read_text().replace(settings(plc), WITHOUT_DEVICES))
+            cluster.start(owner)
+            guest = login(others[0], "guest", CMD, username="guest")
+            eventually(lambda: guest.publish(CMD, b"ordinary again", 1) and guest.has_packet())
+
+
+@pytest.mark.parametrize("together", [False, True])
+def test_a_stop_of_all_nodes_leaves_the_state_stopped_and_a_rolling_restart_does_not(plc, tmp_path, together):
+    authority, state = Authority(tmp_path, "sites"), f"{TOPIC}/state"
+    with Broker(accepting(authority)) as cloud:
+        link = linking(authority, "basel", f"127.0.0.1:{cloud.port('ssl:sites')}", f'up = [{{ topic = "{state}" }}]')
+        states = Watcher(client(cloud, "mes", state))
+        cluster = Cluster(3, settings(plc) + link, timeout_scale=1)
+        with cluster as nodes:
+            states.until(state, state="online")
+            if together:
+                list(cluster.threads.map(lambda node: node.stop(), nodes))
+            else:
+                for node in nodes:
+                    node.stop()
+                    cluster.start(node)
+                owner, others = split_by_role(nodes)
+                login(owner, "marker").publish(state, b'{"state":"marker"}', 1)
+                assert {seen["state"] for seen in iter(lambda: states.next(state), {"state": "marker"})} <= {"online"}
+                for node in (*others, owner):
+                    node.stop()
+            assert states.until(state, state="offline") == {"state": "offline", "reason": "stopped"}
+            cloud.barrier()
+            assert Watcher(client(cloud, "late", state)).next(state) == {"state": "offline", "reason": "stopped"}
+            cluster.start(*nodes)
+            states.until(state, state="online")
+
+
+def test_the_topic_for_commands_is_an_ordinary_one_below_level_17(plc):
+    with Cluster(3, settings(plc) + "cluster.link.feature_level = 16") as nodes:
+        reader = login(nodes[1], "reader", f"{TOPIC}/#")
+        for name in ("guest", "scada", "guest"):
+            payload = command(name, "speed", 1)
+            login(nodes[0], name, username=name).publish(CMD, payload, 1)
+            assert reader.message().payload == payload
 
 
 def test_no_node_of_a_restored_cluster_repeats_a_command(plc, tmp_path):

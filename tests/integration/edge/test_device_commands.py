@@ -8,11 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from support.mqtt.mqtt_raw import disconnect, publish
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.ctl import ok, run
-from support.nodes.devices import USERS, Watcher, command, driver_pids, login
+from support.nodes.devices import USERS, Watcher, command, driver_pids, login, resend, send_and_hang_up
 from support.nodes.edge import Edge, mqtt
 from support.nodes.federation_peers import Site, accepting, client
 from support.servers.authority import Authority
@@ -133,17 +132,33 @@ def test_a_write_without_an_answer_is_unknown_and_never_repeated(relay):
         assert [request.count for request in relay.writes()] == [1, 2, 3, 4]    # of a single register, that is the value
 
 
-def test_a_resent_qos_2_command_is_executed_if_only_its_receipt_is_known(relay):
+def test_a_resent_qos_2_command_is_not_executed_after_its_first_copy_was_denied(relay):
+    with Broker(USERS + device(relay, "scada")) as broker:
+        scada, first, second = session(broker), command("a", "speed", 1), command("b", "speed", 2)
+        send_and_hang_up(broker, "guest", CMD, first)
+        assert scada.watcher.next(ANSWERS) == {"id": "a", "result": "denied"}
+        broker.change("writers = [scada]", "writers = [scada, guest]")
+        eventually(lambda: " reloaded " in broker.log_text())
+        broker.barrier()
+        resend(broker, "guest", CMD, first)
+        assert scada.watcher.next(ANSWERS) == {"id": "a", "result": "failed"}
+
+        send_and_hang_up(broker, "guest", CMD, second)
+        resend(broker, "guest", CMD, second)
+        assert scada.watcher.next(ANSWERS) == {"id": "b", "result": "ok"}
+        assert scada.send(command("c", "speed", 3)) == {"id": "c", "result": "ok"}
+        assert [request.count for request in relay.writes()] == [2, 3]
+
+
+def test_a_resent_qos_2_command_is_stored_and_answered_if_only_its_receipt_is_known(relay):
     """A session can outlive the node that had the first copy. Here, another message leaves the unconfirmed receipt."""
     with Broker(USERS + device(relay, "scada")) as broker:
-        scada, sender = session(broker), login(broker, "sender", version=4, clean=False)
-        sender.send_bytes(publish("other", b"", 2, 7) + disconnect())
-        eventually(lambda: not sender.is_open())
-        sender = login(broker, "sender", version=4, clean=False)
-        sender.send_bytes(2 * publish(CMD, command("a", "speed", 1), 2, 7, dup=True))
-        assert scada.watcher.next(ANSWERS) == {"id": "a", "result": "ok"}
-        assert scada.send(command("b", "speed", 2)) == {"id": "b", "result": "ok"}
-        assert [request.count for request in relay.writes()] == [1, 2]
+        scada = session(broker)
+        send_and_hang_up(broker, "scada", "other", b"")
+        resend(broker, "scada", CMD, command("a", "speed", 1))
+        result = scada.watcher.next(ANSWERS)["result"]    # it is a new command if the session has left memory meanwhile
+        assert [scada.send(command(name, "speed", 2))["result"] for name in "ab"] == [result, "ok"]
+        assert [request.count for request in relay.writes()] == {"failed": [2], "ok": [1, 2]}[result]
 
 
 def test_a_command_that_a_backup_lacks_is_not_executed_again(relay, tmp_path):

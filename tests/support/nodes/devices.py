@@ -5,6 +5,7 @@ from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 
+from support.mqtt.mqtt_raw import disconnect, publish
 from support.nodes.edge import mqtt
 from support.waiting import eventually
 
@@ -43,6 +44,18 @@ class Watcher:
 
 def command(command_id, tag, value, in_seconds=600, **fields):
     return json.dumps({"id": command_id, "tag": tag, "value": value, "exp": int((time.time() + in_seconds) * 1000), **fields}).encode()
+
+
+def send_and_hang_up(broker, username, topic, payload):
+    """At QoS 2 in a durable session. The connection ends before PUBREC, which leaves an unconfirmed receipt."""
+    sender = login(broker, "sender", username=username, version=4, clean=False)
+    sender.send_bytes(publish(topic, payload, 2, 7) + disconnect())
+    eventually(lambda: not sender.is_open())
+
+
+def resend(broker, username, topic, payload):
+    with login(broker, "sender", username=username, version=4, clean=False) as sender:
+        sender.publish(topic, payload, 2, packet_id=7, dup=True)
 
 
 def without_times(reading):
