@@ -80,7 +80,7 @@ static void test_random_changes_leave_what_a_sorted_array_has(void **state)
 
 static void test_keys_in_ascending_and_descending_order(void **state)
 {
-    char key[8];
+    char key[12];
 
     (void)state;
     for (int i = 0; i < 3000; i++) {
