@@ -49,6 +49,10 @@ target_compile_options(ms_flags INTERFACE
 if(MAINSPRING_WERROR OR NOT CMAKE_BUILD_TYPE STREQUAL Release)    # a newer compiler must not stop a user's build
     target_compile_options(ms_flags INTERFACE -Werror)
 endif()
+# From GCC 15 on, { 0 } clears only the first member of a union. protobuf-c's generated code needs all of it cleared.
+if(CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 15)
+    add_compile_options(-fzero-init-padding-bits=unions)
+endif()
 if(CMAKE_C_COMPILER_ID MATCHES Clang)
     target_compile_options(ms_flags INTERFACE -Wthread-safety)
 endif()

@@ -13,7 +13,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-DROPPED = ("-c", "-g", "-g1", "-fsanitize", "-fno-sanitize", "-O", "--coverage")
+DROPPED = ("-c", "-g", "-g1", "-fsanitize", "-fno-sanitize", "-fzero-init-padding-bits", "-O", "--coverage")
 CLANG_CHECK = Path(shutil.which("clang-tidy")).resolve().with_name("clang-check")    # Debian installs it with clang-tidy
 BATCH = 25    # files for each process: starting clang costs as much as checking a file
 

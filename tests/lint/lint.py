@@ -84,13 +84,23 @@ def affected(files, changed):
             (path.suffix == ".c" and changed & set(re.findall(r'^#include "(.+)"', path.read_text(), re.MULTILINE)))]
 
 
+def database_for_clang(build):
+    """A folder with the build's compile commands, without the option of GCC that clang refuses."""
+    folder = build / "clang"
+    folder.mkdir(exist_ok=True)
+    with tempfile.NamedTemporaryFile("w", dir=folder, delete=False) as copy:    # two checks may run at once
+        copy.write((build / "compile_commands.json").read_text().replace(" -fzero-init-padding-bits=unions", ""))
+    os.replace(copy.name, folder / "compile_commands.json")
+    return folder
+
+
 def commands(files, build, headers):
     """The linters' command lines. clang-tidy also reports what it finds in `headers`."""
     def of(*kinds):
         return [str(path) for path in files if kind_of(path) in kinds]
 
     header_filter = "|".join(re.escape(str(header)) + "$" for header in headers) or "^$"
-    tidy = ["clang-tidy", "--quiet", "-p", str(build), f"--config-file={ROOT / '.clang-tidy'}", f"--header-filter={header_filter}",
+    tidy = ["clang-tidy", "--quiet", "-p", str(database_for_clang(build)), f"--config-file={ROOT / '.clang-tidy'}", f"--header-filter={header_filter}",
             "--checks=" + ",".join(f"-clang-analyzer-{package}.*" for package in FOREIGN_CHECKERS),
             *(f"--extra-arg={word}" for word in ("-Wno-unknown-warning-option", "-Xclang", "-analyzer-config", "-Xclang", "mode=shallow"))]
     typed = [name for name in of("python") if not name.startswith("tests/")]

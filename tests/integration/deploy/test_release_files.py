@@ -29,14 +29,14 @@ def read_sbom(artefact):
 
 
 def link(folder, function, *options):
-    run("gcc", "-xc", "-c", "-", "-o", "main.o", input=f"void {function}(void); int main(void) {{ {function}(); }}", cwd=folder)
-    run("gcc", "main.o", "-o", "program", "-Wl,--as-needed,-Map=program.map", *options, cwd=folder)
+    run("/usr/bin/gcc", "-xc", "-c", "-", "-o", "main.o", input=f"void {function}(void); int main(void) {{ {function}(); }}", cwd=folder)
+    run("/usr/bin/gcc", "main.o", "-o", "program", "-Wl,--as-needed,-Map=program.map", *options, cwd=folder)
     return folder / "program"
 
 
 def make_archive(path):
     path.parent.mkdir(parents=True, exist_ok=True)
-    run("gcc", "-xc", "-c", "-", "-o", path.with_suffix(".o"), input="void sample(void) {}")
+    run("/usr/bin/gcc", "-xc", "-c", "-", "-o", path.with_suffix(".o"), input="void sample(void) {}")
     run("ar", "rcs", path, path.with_suffix(".o"))
     return path
 
