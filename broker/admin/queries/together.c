@@ -97,19 +97,15 @@ void together_reply_page(struct call *c, json_t *rows, const char *order)
 
 /* ---- parts ---- */
 
-/* Rows are known by these, as far as they have them. */
-static bool is_same(const json_t *a, const json_t *b)
+/* The members that identify a row, as far as it has them, as one text. The caller frees it. */
+static char *row_identity(const json_t *row)
 {
-    static const char *const names[] = { "id", "type", "name", "topic" };
+    json_t *members = json_pack("[O?O?O?O?]", json_object_get(row, "id"), json_object_get(row, "type"),
+                                json_object_get(row, "name"), json_object_get(row, "topic"));
+    char   *text = json_text_write(members, JSON_COMPACT);
 
-    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
-        const json_t *l = json_object_get(a, names[i]);
-        const json_t *r = json_object_get(b, names[i]);
-
-        if ((l || r) && !json_equal(l, r))
-            return false;
-    }
-    return true;
+    json_decref(members);
+    return text;
 }
 
 static void add_figures(json_t *to, const json_t *figures)
@@ -167,17 +163,26 @@ static void add_part(json_t *to, const json_t *from)
 
 static void add_parts(json_t *to, const json_t *from)
 {
-    size_t  i, k;
-    json_t *own, *theirs;
+    json_t *by_identity = json_object(), *row;
+    size_t  i;
 
     if (json_is_object(to) && json_is_object(from))
         add_part(to, from);
-    json_array_foreach(to, i, own) {
-        json_array_foreach((json_t *)(uintptr_t)from, k, theirs) {
-            if (is_same(own, theirs))
-                add_part(own, theirs);
-        }
+    json_array_foreach((json_t *)(uintptr_t)from, i, row) {
+        char *identity = row_identity(row);
+
+        (void)json_object_set_nocheck(by_identity, identity, row);
+        free(identity);
     }
+    json_array_foreach(to, i, row) {
+        char         *identity = row_identity(row);
+        const json_t *theirs = json_object_get(by_identity, identity);
+
+        if (theirs)
+            add_part(row, theirs);
+        free(identity);
+    }
+    json_decref(by_identity);
 }
 
 void together_parts(struct call *c)
