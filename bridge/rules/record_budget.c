@@ -106,10 +106,11 @@ static bool refuse_publisher(struct publish_request *r, const struct rule *rule)
     return publish_refuse(r, DROPPED_TOO_LARGE, RC_QUOTA_EXCEEDED);
 }
 
-bool record_budget_admit(struct worker *w, struct publish_request *r)
+/* Not inlined: every publish would pay for its large frame. */
+__attribute__((noinline)) static bool admit_large_message(struct worker *w, struct publish_request *r)
 {
     bool                   is_answered = r->origin == ORIGIN_REST || (r->origin == ORIGIN_CLIENT && r->packet_id);
-    const struct rule_set *set = r->parts.payload.len >= SMALL_BYTES ? rules_in_force() : NULL;
+    const struct rule_set *set = rules_in_force();
 
     if (LIKELY(!set || !set->may_repeat_message) || !is_answered || r->without_rules || r->imported)
         return true;
@@ -129,4 +130,9 @@ bool record_budget_admit(struct worker *w, struct publish_request *r)
     }
     message_unref(message);
     return m.bytes <= record_budget_bytes() || refuse_publisher(r, m.rule);
+}
+
+bool record_budget_admit(struct worker *w, struct publish_request *r)
+{
+    return r->parts.payload.len < SMALL_BYTES || admit_large_message(w, r);
 }

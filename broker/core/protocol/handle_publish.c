@@ -143,17 +143,18 @@ static struct refusal refusal_at_zone_rate(const struct connection *c, const str
 }
 
 /* The client's own rates and its zone's: all are asked before any is charged. False: *out says which one is reached. */
-static inline bool pay_rates(struct connection *c, const struct incoming *in, struct refusal *out)
+__attribute__((noinline)) static bool pay_all_rates(struct connection *c, const struct incoming *in,
+                                                    struct refusal *out)
 {
-    struct client_limits *own = c->extra ? c->extra->limits : NULL;
+    struct client_limits *own = c->extra->limits;
     uint64_t              now_ms = c->worker->now_ms;
     double                bytes = (double)in->body.len;
 
-    if (UNLIKELY(own != NULL) && !bucket_allows(&own->messages, 1, now_ms)) {
+    if (!bucket_allows(&own->messages, 1, now_ms)) {
         *out = refusal_at_own_rate(c, &in->p, "messages_rate");
         return false;
     }
-    if (UNLIKELY(own != NULL) && !bucket_allows(&own->bytes, bytes, now_ms)) {
+    if (!bucket_allows(&own->bytes, bytes, now_ms)) {
         *out = refusal_at_own_rate(c, &in->p, "bytes_rate");
         return false;
     }
@@ -161,11 +162,20 @@ static inline bool pay_rates(struct connection *c, const struct incoming *in, st
         *out = refusal_at_zone_rate(c, &in->p);
         return false;
     }
-    if (UNLIKELY(own != NULL)) {
-        bucket_charge(&own->messages, 1, now_ms);
-        bucket_charge(&own->bytes, bytes, now_ms);
-    }
+    bucket_charge(&own->messages, 1, now_ms);
+    bucket_charge(&own->bytes, bytes, now_ms);
     return true;
+}
+
+/* Most clients have no rates of their own. */
+static inline bool pay_rates(struct connection *c, const struct incoming *in, struct refusal *out)
+{
+    if (UNLIKELY(c->extra && c->extra->limits))
+        return pay_all_rates(c, in, out);
+    if (LIKELY(zone_limits_publish(c->worker->broker->zone_limits, c->zone->name, in->body.len, c->worker->now_ms)))
+        return true;
+    *out = refusal_at_zone_rate(c, &in->p);
+    return false;
 }
 
 /* A packet that may wait pays when its turn has come, and once. The others pay before their authorization. */
