@@ -40,10 +40,12 @@
 #include "broker/inspect/inspect.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/store/data_dir.h"
 #include "broker/store/node_state.h"
 #include "conf/settings/features/bundles.h"
 
 #define HTTPS_ID "https:dashboard"
+#define PORTS_FILE "dashboard"
 
 enum {
     LOCAL_CONNECTIONS = 32,
@@ -62,10 +64,10 @@ struct errand {
 struct admin {
     struct admin_config config;
     struct http_server *server;
-    char               *ports;       /* <data>/dashboard */
     bool                serves_https;
-    struct buffer       listening;   /* what that file is to say */
-    bool                listens;     /* main's, as the next */
+    struct buffer       listening;   /* PORTS_FILE: a line for each open listener, such as "http 127.0.0.1:18083" */
+    bool                listens;     /* main's, as the next two */
+    bool                has_ports_file;
     bool                started;
     pthread_mutex_t     lock;
     pthread_cond_t      done;
@@ -337,20 +339,6 @@ void admin_poll(struct admin *a)
     digests_poll(a->config.broker);
 }
 
-/* One line per listener that is up, as <data>/listeners has them for MQTT: "http 127.0.0.1:18083". */
-static void write_ports(struct admin *a, const struct buffer *ports)
-{
-    FILE *f;
-
-    if (asprintf(&a->ports, "%s/dashboard", a->config.broker->data_dir) < 0)
-        abort();
-    f = fopen(a->ports, "we");
-    if (!f || fwrite(buffer_view(ports).p, 1, buffer_len(ports), f) != buffer_len(ports))
-        log_error(NULL, "data_file_failed path=%s reason=\"%s\"", a->ports, strerror(errno));
-    if (f)
-        (void)fclose(f);
-}
-
 /* ---- life ---- */
 
 enum { PERIODIC_JOBS = 6 };
@@ -438,8 +426,7 @@ void admin_start(struct admin *a)
     health_set_started();    /* requests are served from here on, so every service must be running */
     if (!a->server)
         admin_listen(a);
-    if (a->listens)
-        write_ports(a, &a->listening);
+    a->has_ports_file = a->listens && data_dir_write(b->data_dir, PORTS_FILE, &a->listening);
     start_summary_print(b, buffer_view(&a->listening));
 }
 
@@ -451,9 +438,8 @@ static void stop_services(struct admin *a)
     deletion_guard_stop();
     monitor_stop();
     part_history_stop();
-    if (a->ports)
-        (void)unlink(a->ports);
-    free(a->ports);
+    if (a->has_ports_file)
+        data_dir_remove(a->config.broker->data_dir, PORTS_FILE);
     shared_settings_stop();
     signon_stop();
     identity_stop();

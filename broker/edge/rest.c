@@ -18,8 +18,10 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/store/data_dir.h"
 
 #define BASE "/api/v4"
+#define ADDRESS_FILE "rest_v4"
 
 enum { CONNECTIONS_MAX = 64, TOKEN_LEEWAY_S = 200 };
 
@@ -72,7 +74,7 @@ static const struct route {
 
 static struct {
     struct http_server *server;
-    char               *address_file;
+    const char         *data_dir;    /* NULL: it has no ADDRESS_FILE */
     pthread_mutex_t     changing;    /* one change of the settings at a time */
 } rest = { .changing = PTHREAD_MUTEX_INITIALIZER };
 
@@ -267,18 +269,15 @@ static int open_socket(const struct conf_addr *bind_to, struct sockaddr_storage 
 
 static void write_address(const char *data_dir, const struct sockaddr_storage *address)
 {
-    char  text[PEER_TEXT_MAX];
-    FILE *f;
+    char          text[PEER_TEXT_MAX];
+    struct buffer line = { 0 };
 
     peer_to_text(address, text, sizeof(text));
     log_info(NULL, "rest_v4_started bind=%s", text);
-    if (asprintf(&rest.address_file, "%s/rest_v4", data_dir) < 0)
-        abort();
-    f = fopen(rest.address_file, "we");
-    if (f) {
-        (void)fprintf(f, "%s\n", text);
-        (void)fclose(f);
-    }
+    buffer_printf(&line, "%s\n", text);
+    if (data_dir_write(data_dir, ADDRESS_FILE, &line))
+        rest.data_dir = data_dir;
+    buffer_fini(&line);
 }
 
 void rest_start(struct admin *a, const struct conf_edge_rest *conf)
@@ -305,8 +304,7 @@ void rest_stop(void)
 {
     http_server_stop(rest.server);
     rest.server = NULL;
-    if (rest.address_file)
-        (void)unlink(rest.address_file);
-    free(rest.address_file);
-    rest.address_file = NULL;
+    if (rest.data_dir)
+        data_dir_remove(rest.data_dir, ADDRESS_FILE);
+    rest.data_dir = NULL;
 }

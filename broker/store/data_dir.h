@@ -1,8 +1,8 @@
 #pragma once
 /*
- * data_dir.h - the folder that a node has to itself, and the small files in it that others read: pid, listeners.
+ * data_dir.h - the folder that a node has to itself, and the small files in it that others read: pid, listeners, dashboard, rest_v4.
  *
- * Threads    main.
+ * Threads    main; data_dir_remove(): any.
  */
 #include "broker/lib/base/buffer.h"
 
