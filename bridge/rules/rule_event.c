@@ -96,8 +96,10 @@ COLUMN(node)
 
 COLUMN(timestamp)
 {
-    return give_int(
-        (int64_t)(event->replay && event->message ? message_published_unix_ms(event->message) : clock_unix_ms()), out);
+    if (event->timestamp_ms == 0)
+        event->timestamp_ms =
+            event->replay && event->message ? message_published_unix_ms(event->message) : clock_unix_ms();
+    return give_int((int64_t)event->timestamp_ms, out);
 }
 
 COLUMN(metadata)

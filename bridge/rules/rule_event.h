@@ -67,6 +67,7 @@ struct rule_event {
     bool                      is_resent;     /* WINDOW_CLOSED: the result was given before */
     unsigned                  results;       /* that the current rule has made of it */
     const char               *rule_id;       /* of the rule that asks */
+    uint64_t                  timestamp_ms;  /* Unix time; read once, when first asked for, so that all results agree */
     char                      id[33];        /* made when first asked for */
 };
 

@@ -147,6 +147,15 @@ def test_a_replicated_queue_shares_the_payload(server):
     assert set(bodies(server, "tags")) == {b"%s %d" % (line, n) for line, count in ((b"a", 300), (b"b", 20)) for n in range(count)}
 
 
+def test_all_results_of_one_message_have_one_timestamp():
+    sql = 'FOREACH payload.tags AS t DO timestamp, strlen(sha256(payload)) AS work FROM "t"'
+    with DataPath(republish("r", sql, 'topic = out, payload = "${timestamp}"')) as b, Client(b.port()) as sub:
+        sub.connect("sub")
+        sub.subscribe("out")
+        b.publish("d", ("t", json.dumps({"tags": list(range(100)), "image": "x" * 100_000})))    # hashing it takes milliseconds
+        assert len({sub.message().payload for _ in range(100)}) == 1
+
+
 def test_a_foreach_republishes_the_payload_with_each_item():
     payload = json.dumps({"tags": list(range(100)), "image": "x" * 100_000})
     with DataPath(republish("r", ITEMS, 'topic = out, payload = "${t} ${payload}"')) as b, Client(b.port()) as sub:
