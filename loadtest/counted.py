@@ -28,7 +28,8 @@ retainer.max_publish_rate = infinity
 retainer.backend.storage_type = disc
 """
 PAYLOAD = bytes(256)
-BATCHES, WARM_UP_BATCHES = 200, 10
+BATCHES, WARM_UP_BATCHES = 100, 10
+WINDOWS = 4    # of BATCHES each. Timed work falls into some of them and only adds, so the lowest counts are those of the messages.
 OFFLINE_SESSIONS = 4
 # Their costs depend on the run's duration, and are left out: ticks, surveys of the store, checkpoints and compactions.
 PERIODIC_FUNCTIONS = ("worker_tick", "steward_tick", "group_tick", "open_look", "open_compare", "open_job", "rocksdb::DBImpl::BGWork*")
@@ -111,13 +112,14 @@ def send_batches(load: Load, publisher: Any, subscriber: Any, batches: range) ->
             subscriber.send_bytes(*(ack(PUBACK, message.packet_id) for message in received))
 
 
-def profile_of(broker: CountedBroker, load: Load) -> str:
+def profiles_of(broker: CountedBroker, load: Load) -> Iterator[str]:
     topic_filter = load.topic(0) if load.is_delivered else None
     with client(broker, "publisher") as publisher, client(broker, load.name, topic_filter, durable=load.is_persistent) as subscriber:
         send_batches(load, publisher, subscriber, range(WARM_UP_BATCHES))
         broker.take_profile()
-        send_batches(load, publisher, subscriber, range(WARM_UP_BATCHES, WARM_UP_BATCHES + BATCHES))
-        return broker.take_profile()
+        for first in range(WARM_UP_BATCHES, WARM_UP_BATCHES + WINDOWS * BATCHES, BATCHES):
+            send_batches(load, publisher, subscriber, range(first, first + BATCHES))
+            yield broker.take_profile()
 
 
 def measure(program: str, disk: str, profiles: Path) -> Iterator[tuple[str, float, float]]:
@@ -132,7 +134,9 @@ def measure(program: str, disk: str, profiles: Path) -> Iterator[tuple[str, floa
             subscribed(broker, f"offline-{n}", f"offline/{n}", 1)
         broker.tell_callgrind("instrumentation", "on")
         for load in LOADS:
-            profile = profile_of(broker, load)
+            windows = [(*totals(profile), profile) for profile in profiles_of(broker, load)]
+            instructions, _, profile = min(windows)
+            system_calls = min(calls for _, calls, _ in windows)
             (profiles / load.name).write_text(profile)
-            (instructions, system_calls), messages = totals(profile), BATCHES * load.batch
+            messages = BATCHES * load.batch
             yield load.title, instructions / messages, system_calls / messages
