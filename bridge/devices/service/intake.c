@@ -78,12 +78,14 @@ static void on_shared(UNUSED void *arg, enum status st, UNUSED void *worker)
     routes.is_sharing = st == ST_LIMIT;
 }
 
-/* The row of a node that is down may be outdated, so it comes last. */
+/* The row of a node that is down may be outdated, so it comes last. A removed node stays in the list of members. */
 static void exchange_row(void *tables, const struct member_node *node)
 {
     struct view   own = view_of(routes.own_row ? routes.own_row : "");
     struct buffer key = { 0 }, row = { 0 };
 
+    if (node->leaves && !node->up)
+        return;
     buffer_printf(&key, ".routes/%s", node->name);
     if (tables_get(tables, TABLES_DEVICE_STATES, buffer_view(&key), &row) && buffer_len(&row) > 0 && !node->is_self)
         (void)json_array_insert_new(routes.other_rows, node->up ? 0 : json_array_size(routes.other_rows),

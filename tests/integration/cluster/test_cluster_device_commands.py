@@ -238,6 +238,16 @@ def test_nodes_without_the_device_take_its_commands_also_while_its_node_is_down(
             eventually(lambda: guest.publish(CMD, b"ordinary again", 1) and guest.has_packet())
 
 
+def test_the_devices_of_a_removed_node_have_no_topics_for_commands(plc):
+    with Cluster(3, make=lambda number, conf: Node(conf + (WITHOUT_DEVICES if number else settings(plc)))) as (removed, node, _):
+        with login(node, "guest", ANSWERS, username="guest") as guest:    # until it has read the topic
+            eventually(lambda: guest.publish(CMD, b"", 1) and guest.has_packet())
+        removed.kill9()
+        ok(node, "cluster", "force-leave", name_of(removed))
+        guest = login(node, "guest", CMD, username="guest")
+        eventually(lambda: guest.publish(CMD, b"ordinary again", 1) and guest.has_packet())
+
+
 @pytest.mark.parametrize("together", [False, True])
 def test_a_stop_of_all_nodes_leaves_the_state_stopped_and_a_rolling_restart_does_not(plc, tmp_path, together):
     authority, state = Authority(tmp_path, "sites"), f"{TOPIC}/state"
