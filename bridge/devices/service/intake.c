@@ -324,12 +324,12 @@ static struct intake *new_intake(struct worker *w, const struct publish_request 
 
 static void post_intake(struct worker *w, struct publish_request *r, struct intake *in)
 {
-    static _Atomic uint64_t
-        recent[4096]; /* QoS 2 commands: a session that was away may no longer have their receipts */
+    /* QoS 2 commands. A resumed session has no receipts in memory, and the log has none of a denied command. */
+    static _Atomic uint64_t recent[4096];
 
-    if (in->is_command && r && r->client_qos == 2) {
-        uint64_t digest =
-            hash_view(message_topic(in->message)) + hash_view(message_payload(in->message)) + r->packet_id;
+    if (in->is_command && r && r->client_qos == 2 && in->client_id) {
+        uint64_t digest = hash_view(view_of(in->client_id)) + hash_view(message_topic(in->message)) +
+                          hash_view(message_payload(in->message)) + r->packet_id;
 
         in->is_resent |= atomic_exchange(&recent[digest % ARRAY_LEN(recent)], digest) == digest && r->dup;
     }

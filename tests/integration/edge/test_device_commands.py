@@ -150,6 +150,15 @@ def test_a_resent_qos_2_command_is_not_executed_after_its_first_copy_was_denied(
         assert [request.count for request in relay.writes()] == [2, 3]
 
 
+def test_a_denied_command_does_not_make_that_of_another_client_a_resend(relay):
+    with Broker(USERS + device(relay, "scada")) as broker:
+        scada, payload = session(broker), command("a", "speed", 1)
+        send_and_hang_up(broker, "guest", CMD, payload)
+        assert scada.watcher.next(ANSWERS) == {"id": "a", "result": "denied"}
+        login(broker, "other").publish(CMD, payload, 2, packet_id=7, dup=True)    # its first copy has not arrived
+        assert scada.watcher.next(ANSWERS) == {"id": "a", "result": "ok"}
+
+
 def test_a_resent_qos_2_command_is_stored_and_answered_if_only_its_receipt_is_known(relay):
     """A session can outlive the node that had the first copy. Here, another message leaves the unconfirmed receipt."""
     with Broker(USERS + device(relay, "scada")) as broker:
