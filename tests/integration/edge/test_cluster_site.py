@@ -6,7 +6,7 @@ import time
 from support.faults.partition import SplittableCluster
 from support.nodes.cluster import Node
 from support.nodes.cluster_steps import publish_all, take
-from support.nodes.ctl import ask, ok
+from support.nodes.ctl import ask, ok, talk
 from support.nodes.edge import mqtt
 from support.nodes.fleet import SMALL, Fleet, GatewayNode, join
 from support.nodes.plant_and_cloud import federation_of
@@ -118,6 +118,8 @@ def test_complete_until_does_not_pass_what_the_others_acknowledge_while_the_link
         fleet.cloud_started()
         eventually(lambda: fleet.site("basel")["complete_until_ms"] > acknowledged_ms)
         assert reader.message().payload == b"1"
+        for node in (away, other):    # only the cloud knows what has arrived
+            assert talk(node, b"GET /api/v5/federation/completeness HTTP/1.1\r\n\r\n").endswith(b"\r\n\r\n[]")
 
 
 def test_the_cloud_shows_the_devices_alarms_and_clients_of_all_nodes() -> None:
