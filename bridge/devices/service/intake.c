@@ -78,12 +78,14 @@ static void on_shared(UNUSED void *arg, enum status st, UNUSED void *worker)
     routes.is_sharing = st == ST_LIMIT;
 }
 
-/* The row of a node that is down may be outdated, so it comes last. */
+/* The row of a node that is down may be outdated, so it comes last. A removed node stays in the list of members. */
 static void exchange_row(void *tables, const struct member_node *node)
 {
     struct view   own = view_of(routes.own_row ? routes.own_row : "");
     struct buffer key = { 0 }, row = { 0 };
 
+    if (node->leaves && !node->up)
+        return;
     buffer_printf(&key, ".routes/%s", node->name);
     if (tables_get(tables, TABLES_DEVICE_STATES, buffer_view(&key), &row) && buffer_len(&row) > 0 && !node->is_self)
         (void)json_array_insert_new(routes.other_rows, node->up ? 0 : json_array_size(routes.other_rows),
@@ -322,12 +324,12 @@ static struct intake *new_intake(struct worker *w, const struct publish_request 
 
 static void post_intake(struct worker *w, struct publish_request *r, struct intake *in)
 {
-    static _Atomic uint64_t
-        recent[4096]; /* QoS 2 commands: a session that was away may no longer have their receipts */
+    /* QoS 2 commands. A resumed session has no receipts in memory, and the log has none of a denied command. */
+    static _Atomic uint64_t recent[4096];
 
-    if (in->is_command && r && r->client_qos == 2) {
-        uint64_t digest =
-            hash_view(message_topic(in->message)) + hash_view(message_payload(in->message)) + r->packet_id;
+    if (in->is_command && r && r->client_qos == 2 && in->client_id) {
+        uint64_t digest = hash_view(view_of(in->client_id)) + hash_view(message_topic(in->message)) +
+                          hash_view(message_payload(in->message)) + r->packet_id;
 
         in->is_resent |= atomic_exchange(&recent[digest % ARRAY_LEN(recent)], digest) == digest && r->dup;
     }
