@@ -467,8 +467,8 @@ static enum mqtt_reason publish_and_answer(struct connection *c, const struct in
         return refuse(c, in, (struct refusal){ REFUSED_NO_ROOM, RC_QUOTA_EXCEEDED, NULL, outcome.cause, NULL, true });
     if (UNLIKELY(outcome.reason >= RC_UNSPECIFIED_ERROR))
         return refuse(c, in, refusal_of(c, &in->p, outcome));
-    if (in->p.qos == 2 && c->session)
-        add_receipt(c->session, &in->p, again ? PUBLISH_ANY_SHARD : outcome.shard);
+    if (in->p.qos == 2 && c->session) /* the first copy of a resent message may have taken another path */
+        add_receipt(c->session, &in->p, again || in->p.dup ? PUBLISH_ANY_SHARD : outcome.shard);
     if (!outcome.deferred)
         answer(c, &in->p, outcome.reason);
     forward_throttle_apply(c);

@@ -389,7 +389,7 @@ static unsigned publish_to_all(struct worker *w, struct message *m, bool *groups
 /* The first copy of a repeated message may have left receipts in shards that this copy does not go to. */
 static uint16_t shards_with_receipts(const struct publish_request *r, uint16_t own)
 {
-    if (r->more_receipts || r->dup)
+    if (r->more_receipts)
         return PUBLISH_ANY_SHARD;
     return r->result_shard ? receipt_shards_of(own, (uint16_t)(r->result_shard - 1)) : own;
 }

@@ -170,6 +170,22 @@ def test_a_resent_qos_2_command_is_stored_and_answered_if_only_its_receipt_is_kn
         assert [request.count for request in relay.writes()] == {"failed": [2], "ok": [1, 2]}[result]
 
 
+def test_a_denied_resend_leaves_no_receipt_that_would_drop_a_later_message(relay):
+    with Broker(USERS + "durable.shards = 4\n" + device(relay, "scada, guest")) as broker:
+        payload = command("a", "speed", 1)
+        with login(broker, "sender", username="guest", version=4, clean=False) as sender:
+            sender.publish(CMD, payload, 2, packet_id=7, finish=False)
+        broker.stop()
+        broker.write_conf(broker.conf_file.read_text().replace("scada, guest", "scada"))
+        broker.start()
+        reader = login(broker, "reader", f"{TOPIC}/note", version=4, clean=False)
+        sender = login(broker, "sender", username="guest", version=4, clean=False)
+        sender.publish(CMD, payload, 2, packet_id=7, dup=True)
+        for packet_id in (7, 8):
+            sender.publish(f"{TOPIC}/note", str(packet_id), 2, packet_id=packet_id)
+        assert reader.message().payload == b"7"
+
+
 def test_a_command_that_a_backup_lacks_is_not_executed_again(relay, tmp_path):
     with Broker(USERS + device(relay, "scada")) as broker:
         ok(broker, "data", "backup", str(tmp_path / "backup"))
