@@ -159,6 +159,18 @@ def test_a_share_on_disk_goes_to_the_heirs_of_its_keys_and_back_in_order(nodes, 
     assert stuck.got == [n for n in range(399) if n not in inherited]
 
 
+def test_the_window_of_a_kicked_member_goes_to_the_heir_before_its_share():
+    with Broker(CONF + "\nnode.workers = 1") as b:
+        members = join([b, b], "t", "hash_topic")
+        for_stuck, for_heir = find_a_publisher_for_each(members, "t")
+        stuck, heir = members
+        publish_numbers(b, [for_stuck] * 19 + [for_heir], range(20))
+        take_all(heir, count=1)
+        assert Api(b).login().delete(f"/clients/{stuck.name}").status == 204
+        take_all(heir, count=20)
+        assert heir.got == [19, *range(19)]
+
+
 def test_a_member_that_returns_does_not_search_the_share_of_a_stuck_one():
     def reads():
         return sum(count for name, count in metrics(b).items() if name.startswith("durable.read"))

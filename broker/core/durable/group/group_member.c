@@ -639,31 +639,54 @@ static void drop_prepared(struct session *s, struct inflight_slot *slot, uint16_
         session_unsend(s, packet_id);
 }
 
-static void give_back(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+/* False: the message stays with the session. */
+static bool give_back(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
 {
-    struct shared_group *g = shared_group_ref(slot->group);
-
-    if (g->is_queue) {
-        queue_group_suspect(s->worker, g, slot->message);
-        session_unsend(s, packet_id);
-        log_group_pump(s->worker, g);
-    } else if (slot->state == INFLIGHT_QOS1_SENT &&
-               log_group_back(s->worker, g, slot->message, RETURN_UNACKNOWLEDGED)) {
-        session_unsend(s, packet_id);
-        log_group_pump(s->worker, g);
-    }
-    shared_group_unref(g);
+    if (slot->group->is_queue)
+        queue_group_suspect(s->worker, slot->group, slot->message);
+    else if (slot->state != INFLIGHT_QOS1_SENT ||
+             !log_group_back(s->worker, slot->group, slot->message, RETURN_UNACKNOWLEDGED))
+        return false;
+    session_unsend(s, packet_id);
+    return true;
 }
 
-static void give_back_if_denied(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+/* Returns the chosen messages in flight to their groups; `is_chosen` NULL: all. The groups dispatch only after the last one, because
+ * newer messages that wait there would overtake the rest. */
+static void give_back_each(struct session *s, bool (*is_chosen)(struct session *s, const struct inflight_slot *slot))
 {
-    if ((slot->withheld || slot->resend || !s->connection) && suspension_denies(s, slot->message, slot->group))
-        give_back(s, slot, packet_id);
+    uint16_t             *ids = inflight_copy_ids(&s->inflight);
+    struct shared_group **groups = mem_alloc((s->inflight.count + 1) * sizeof(struct shared_group *));
+    size_t                count = 0;
+
+    for (const uint16_t *id = ids; *id; id++) {
+        struct inflight_slot *slot = inflight_find(&s->inflight, *id);
+        struct shared_group  *g = slot ? slot->group : NULL;
+
+        if (!g || !shared_log(g) || (is_chosen && !is_chosen(s, slot)))
+            continue;
+        (void)shared_group_ref(g);
+        if (give_back(s, slot, *id))
+            groups[count++] = g;
+        else
+            shared_group_unref(g);
+    }
+    for (size_t i = 0; i < count; i++) {
+        log_group_pump(s->worker, groups[i]);
+        shared_group_unref(groups[i]);
+    }
+    free(groups);
+    free(ids);
+}
+
+static bool is_denied(struct session *s, const struct inflight_slot *slot)
+{
+    return (slot->withheld || slot->resend || !s->connection) && suspension_denies(s, slot->message, slot->group);
 }
 
 void group_member_return_denied(struct session *s)
 {
-    each_given(s, give_back_if_denied);
+    give_back_each(s, is_denied);
 }
 
 /* Only a job that its consumer had alone can be blamed. */
@@ -675,16 +698,15 @@ static void fail_single_job(struct session *s, struct inflight_slot *slot, uint1
     session_unsend(s, packet_id);
 }
 
-static void give_back_to_queue(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+static bool is_job(UNUSED struct session *s, const struct inflight_slot *slot)
 {
-    if (slot->group->is_queue)
-        give_back(s, slot, packet_id);
+    return slot->group->is_queue;
 }
 
 /* With several nodes its client may come back to any of them. What is QoS 1 does not wait for that. */
 static void give_all_back(struct session *s)
 {
-    each_given(s, give_back);
+    give_back_each(s, NULL);
     for (struct shared_member *member = s->shared; member; member = member->next) {
         if (shared_log(member->group))
             log_group_member_changed(s->worker, member->group, member);
@@ -700,7 +722,7 @@ void group_member_detached(struct session *s)
     if (s->worker->broker->durable->membership)
         give_all_back(s);
     else
-        each_given(s, give_back_to_queue);
+        give_back_each(s, is_job);
     if (s->shared)
         group_progress_commit(s->worker);    /* the node may stop, or others begin where this one ends */
 }
@@ -708,5 +730,5 @@ void group_member_detached(struct session *s)
 void group_member_ended(struct session *s)
 {
     each_given(s, fail_single_job);
-    each_given(s, give_back);
+    give_back_each(s, NULL);
 }
