@@ -454,7 +454,7 @@ static bool lazy_argument(struct eval *e, const struct call *c, size_t i, struct
     return node_eval(e, arg, out);
 }
 
-/* A few calls on such values can use up the time of an evaluation, so each of them reads the clock. */
+/* A few calls on such values can use up the time of an evaluation, so each of them checks the limit. */
 static bool has_large_argument(const struct call *c)
 {
     for (size_t i = 0; c->args && i < c->count; i++) {

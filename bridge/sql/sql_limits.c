@@ -15,11 +15,16 @@ enum {
     EXTRA_BYTES = 16 * 1024 * 1024,    /* for sharing, beyond the memory limit of the evaluation */
 };
 
+/* The thread's clock takes a system call, and cannot advance further than the monotonic one. */
 bool run_check_clock(struct eval *e)
 {
     struct run *run = run_of(e);
-    uint64_t    now_ms = clock_thread_ms();
+    uint64_t    before_ms = run->checked_ms, now_ms;
 
+    run->checked_ms = clock_monotonic_ms();
+    if (run->until_ms != 0 && run->checked_ms == before_ms)
+        return true;
+    now_ms = clock_thread_ms();
     if (run->until_ms == 0)
         run->until_ms = now_ms + SQL_CPU_MS;
     if (now_ms <= run->until_ms)
@@ -31,10 +36,10 @@ bool run_check_clock(struct eval *e)
 bool run_check_clock_if_due(struct eval *e)
 {
     struct run *run = run_of(e);
-    uint64_t    before_ms = run->checked_ms;
 
-    run->checked_ms = clock_monotonic_ms();
-    return before_ms == 0 || before_ms == run->checked_ms || run_check_clock(e);
+    if (run->checked_ms == 0)
+        run->checked_ms = clock_monotonic_ms();
+    return run->checked_ms == clock_monotonic_ms() || run_check_clock(e);
 }
 
 /* A row is much larger than the item that it is made of, so the size of the payload is no measure for a batch. */
