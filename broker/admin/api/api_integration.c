@@ -40,21 +40,20 @@ static enum bridge_part part_of(const struct call *c)
 /* A generated rule goes with its action or source, and is not shown. */
 static bool is_generated(const struct conf_rule *r) { return conf_value_get(r->metadata, VIEW("generated")) != NULL; }
 
-/* For each action that rules name, the list of their IDs. */
-static json_t *rules_by_action(const struct conf *conf)
+/* For each action that rules name, the list of their IDs. With an `id`, for that action alone. */
+static json_t *rules_by_action(const struct conf *conf, struct view id)
 {
     json_t *index = json_object();
 
     for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
         const struct conf_rule *r = &conf->rule_engine.rules[i];
 
-        for (uint32_t k = 0;
-             r->actions && r->actions->type == CONF_V_ARRAY && k < r->actions->count && !is_generated(r); k++) {
+        for (uint32_t k = 0; r->actions && r->actions->type == CONF_V_ARRAY && k < r->actions->count; k++) {
             const struct conf_value *action = r->actions->items[k];
             json_t                  *ids;
             const char              *last;
 
-            if (!conf_value_is_scalar(action))
+            if (!conf_value_is_scalar(action) || (id.p && !view_eq_str(id, action->text)) || is_generated(r))
                 continue;
             if (!json_object_get(index, action->text))
                 (void)json_object_set_new(index, action->text, json_array());
@@ -87,7 +86,7 @@ static json_t *rules_on(const struct call *c, json_t *index, enum bridge_part pa
 static json_t *parts_shown(const struct call *c, enum bridge_part part, struct view id)
 {
     const struct conf_value *types = conf_value_get(c->conf->_tree, view_of(roots[part]));
-    json_t                  *list = bridge_parts(c->broker, part, id), *index = rules_by_action(c->conf), *one;
+    json_t                  *list = bridge_parts(c->broker, part, id), *index = rules_by_action(c->conf, id), *one;
     size_t                   i;
 
     json_array_foreach(list, i, one) {
@@ -161,7 +160,7 @@ static void summarize(struct call *c)
                                         "tags",          "created_at", "last_modified_at", "status",
                                         "status_reason", "node_status" };
     json_t *all = bridge_parts(c->broker, part_of(c), VIEW_NONE), *list = json_array(), *one;
-    json_t *index = rules_by_action(c->conf);
+    json_t *index = rules_by_action(c->conf, VIEW_NONE);
     size_t  i;
 
     json_array_foreach(all, i, one) {
@@ -382,7 +381,7 @@ static bool is_in_use(struct call *c, enum bridge_part part, const json_t *one)
                                          "actions", actions, "sources", sources));
         return in_use;
     }
-    index = rules_by_action(c->conf);
+    index = rules_by_action(c->conf, c->path[0]);
     rules = rules_on(c, index, part, c->path[0].p);
     json_decref(index);
     in_use = json_array_size(rules) > 0;
