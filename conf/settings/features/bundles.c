@@ -152,7 +152,7 @@ static void walk_tree(struct walk *w, const struct conf_value *v, const char *na
         (void)conf_key_append(&w->key, inner);
         if (is_tls && strcmp(inner, "managed_certs") == 0)
             report_uses(w, v->items[i], is_enabled);
-        else if (*name || strcmp(inner, "rule_engine") != 0) /* it may be large, and has no TLS settings */
+        else if (*name || !conf_words_include("rule_engine actions", view_of(inner))) /* large, and without TLS */
             walk_tree(w, v->items[i], inner, is_enabled);
         w->key.end = w->key.start + mark;
     }
