@@ -12,6 +12,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/client/tls_check.h"
 #include "conf/settings/secrets/secret_reference.h"
+#include "conf/settings/walk.h"
 
 enum { KEY_MAX = 600 };
 
@@ -54,7 +55,8 @@ struct entry {
 
 typedef void entry_fn(struct conf *conf, const struct entry *e, struct conf_report *report);
 
-static void each_entry(struct conf *conf, entry_fn *fn, struct conf_report *report)
+/* Leaves out as many actions of each type as `skipped` has, which may be NULL. */
+static void each_entry(struct conf *conf, const struct conf *skipped, entry_fn *fn, struct conf_report *report)
 {
     const struct conf_value *const roots[CONDUIT_ROLES] = { conf->connectors, conf->actions, conf->sources };
 
@@ -65,10 +67,11 @@ static void each_entry(struct conf *conf, entry_fn *fn, struct conf_report *repo
             const struct conf_value *names = roots[role]->items[t];
             struct entry             e = { .role = (enum conduit_role)role, .type = roots[role]->keys[t] };
             int                      dot = snprintf(e.key, sizeof(e.key), "%s.%.100s", conduit_roots[role], e.type);
+            uint32_t                 first = skipped && role == CONDUIT_ACTION ? skipped->actions->items[t]->count : 0;
 
             if (names->type != CONF_V_OBJECT)
                 conf_report_at(report, conf, CONF_WARNING, e.key, "ignored: expected NAME { ... }");
-            for (uint32_t n = 0; names->type == CONF_V_OBJECT && n < names->count; n++) {
+            for (uint32_t n = first; names->type == CONF_V_OBJECT && n < names->count; n++) {
                 e.name = names->keys[n];
                 e.value = names->items[n];
                 e.key[dot] = '.';
@@ -203,12 +206,35 @@ static void inspect_entry(struct conf *conf, const struct entry *e, struct conf_
     check_fallback_references(conf, e, report);
 }
 
+/* A changed rule or action moves to the end, so the last old one keeps its position only if all do. */
+static bool only_appends(const struct conf *before, const struct conf *after)
+{
+    size_t rules = before->rule_engine.rules_count;
+    bool   appends = conf_is_same_load(before, after) && rules <= after->rule_engine.rules_count &&
+                   (rules == 0 || before->rule_engine.rules[rules - 1].id == after->rule_engine.rules[rules - 1].id);
+
+    for (uint32_t t = 0; appends && before->actions && t < before->actions->count; t++) {
+        const struct conf_value *old = before->actions->items[t], *now = after->actions->items[t];
+
+        appends =
+            old->count <= now->count && (old->count == 0 || old->items[old->count - 1] == now->items[old->count - 1]);
+    }
+    return appends;
+}
+
 void bridge_find_invalid(struct conf *conf, struct conf_report *report)
 {
-    each_entry(conf, inspect_entry, report);
+    struct conf *good = NULL; /* its rules and actions have no issue, and new ones cannot give them any */
+
+    (void)pthread_mutex_lock(&inspected.lock);
+    if (inspected.conf && inspected.report.count == 0 && only_appends(inspected.conf, conf))
+        good = conf_ref(inspected.conf);
+    (void)pthread_mutex_unlock(&inspected.lock);
+    each_entry(conf, good, inspect_entry, report);
     edge_node_find_invalid(conf, report);
-    for (size_t i = 0; i < conf->rule_engine.rules_count; i++)
+    for (size_t i = good ? good->rule_engine.rules_count : 0; i < conf->rule_engine.rules_count; i++)
         check_action_references(conf, &conf->rule_engine.rules[i], report);
+    conf_unref(good);
 }
 
 void bridge_log_ignored_keys(struct conf *conf)
@@ -396,7 +422,7 @@ void bridge_dry_run(struct conf *conf, bool is_offline, struct conf_report *repo
 
     key_vault_check_settings(conf, report);
     bridge_find_invalid(conf, report);
-    each_entry(conf, is_offline ? check_by_opening : check_settings, report);
+    each_entry(conf, NULL, is_offline ? check_by_opening : check_settings, report);
     for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
         if (conf->rule_engine.rules[i].enable)
             check_rule(conf, &conf->rule_engine.rules[i], report);

@@ -7,6 +7,7 @@ from support.mqtt.mqtt_raw import Client, publish
 from support.nodes.api import Api
 from support.nodes.broker import SECURE, Broker
 from support.nodes.ctl import ctl, ok
+from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 RULE = '''rule_engine.rules.copy { sql = """SELECT payload FROM "p/#" """,
@@ -93,6 +94,26 @@ def test_a_node_that_starts_with_an_unusable_acl_file_acknowledges_nothing(tmp_p
 def test_rest_refuses_a_rule_whose_action_does_not_exist(broker):
     answer = Api(broker).login().post("/rules", {"id": "typo", "sql": 'SELECT * FROM "t"', "actions": ["http:mse"]})
     assert answer.status == 400 and "there is no action http:mse" in answer.text
+
+
+def test_references_to_actions_are_checked_while_entries_come_and_go():
+    def action(name, fallback=None):
+        fallbacks = [{"kind": "reference", "type": "http", "name": fallback}] if fallback else []
+        return api.post("/actions", {"type": "http", "name": name, "connector": "c", "fallback_actions": fallbacks})
+
+    def rule(name, action_name):
+        return api.post("/rules", {"id": name, "sql": 'SELECT * FROM "t"', "actions": [f"http:{action_name}"]})
+
+    with Broker() as b, HttpServer() as server:
+        api = Api(b).login()
+        assert api.post("/connectors", {"type": "http", "name": "c", "url": f"http://127.0.0.1:{server.port}"}).status == 201
+        answers = [action("a"), action("b"), action("c", "b"), action("d"), rule("ra", "a"), rule("rd", "d")]
+        assert [answer.status for answer in answers] == [201] * 6
+        assert api.get("/actions/http:d").json["rules"] == ["rd"]
+        for answer, missing in ((rule("new", "x"), "x"), (action("new", "x"), "x"), (api.delete("/actions/http:b"), "b"),
+                                (api.put("/rules/ra", {"sql": 'SELECT * FROM "t"', "actions": ["http:x"]}), "x"),
+                                (api.put("/rules/rd", {"sql": 'SELECT * FROM "t"', "actions": ["http:x"]}), "x")):
+            assert answer.status == 400 and f"there is no action http:{missing}" in answer.text
 
 
 def test_rest_honours_or_refuses_a_dry_run(broker):
