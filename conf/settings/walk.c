@@ -308,18 +308,28 @@ static struct same_rules count_same_rules(const struct conf *a, const struct con
     return same;
 }
 
-static void entries_of(const struct conf *c, struct same_rules same, bool only_entries, struct entries *e)
+static void walk_except(const struct conf *c, struct same_rules same, bool only_entries, conf_walk_fn *fn, void *arg)
 {
-    struct walk w = { .fn = collect,
-                      .arg = e,
+    struct walk w = { .fn = fn,
+                      .arg = arg,
                       .listener = -1,
                       .rules = c->rule_engine.rules,
                       .first_rule = same.at_start,
                       .end_rule = c->rule_engine.rules_count - same.at_end,
                       .only_entries = only_entries };
 
-    *e = (struct entries){ 0 };
     walk_root(&w, c);
+}
+
+void conf_walk_unshared(const struct conf *c, const struct conf *other, conf_walk_fn *fn, void *arg)
+{
+    walk_except(c, count_same_rules(c, other), conf_is_same_load(c, other), fn, arg);
+}
+
+static void entries_of(const struct conf *c, struct same_rules same, bool only_entries, struct entries *e)
+{
+    *e = (struct entries){ 0 };
+    walk_except(c, same, only_entries, collect, e);
     qsort(e->items, e->count, sizeof(*e->items), by_key);
 }
 

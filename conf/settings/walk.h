@@ -8,6 +8,8 @@
 typedef bool conf_walk_fn(void *arg, const char *key, const struct conf_row *row, const void *field);
 
 void conf_walk(const struct conf *c, conf_walk_fn *fn, void *arg);
+/* Leaves out settings that `other` is known to have too. With the two exchanged, it leaves out the same ones. */
+void conf_walk_unshared(const struct conf *c, const struct conf *other, conf_walk_fn *fn, void *arg);
 
 /* The same as texts: `shown` is for people, `real` has the secrets, too. An element's own text is "{...}". */
 typedef void conf_text_fn(void *arg, const char *key, const char *shown, const char *real);

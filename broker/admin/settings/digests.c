@@ -68,7 +68,8 @@ static const struct {
 static struct {
     pthread_mutex_t lock;
     json_t         *files;    /* { key: { file, digest, stamp, watched } }; main replaces it, and reads without the lock */
-    json_t         *sections; /* { section: { digest } }; NULL: not computed since the last change */
+    json_t         *sections; /* { section: { digest } } */
+    struct conf    *summed;   /* one reference: the settings of `sections`; NULL: there are none yet */
     json_t         *states;   /* { "the state of listener ID": { digest } } */
     json_t         *stops;    /* main's: { ID of a listener that all nodes were to stop: the stop is past } */
 } own = { .lock = PTHREAD_MUTEX_INITIALIZER };
@@ -101,6 +102,8 @@ struct walk {
     const struct conf          *conf;
     void (*visit)(struct walk *w, const char *key, enum key_kind kind, const char *text);
     json_t                     *parts;
+    const struct conf_value    *other_actions; /* the actions that are shared with these are left out; may be NULL */
+    bool                        subtracts;
     const struct conf_listener *listener; /* the last one that the walk has entered */
     size_t                      listeners_seen;
     char                        section[320];
@@ -128,18 +131,23 @@ static void visit_text(struct walk *w, const char *key, const char *text)
         w->visit(w, key, strstr(text, "-----BEGIN ") ? KEY_SHARED : kind, text);
 }
 
-static void visit_tree(struct walk *w, const char *key, const struct conf_value *v)
+/* Leaves out the members that `v` shares with `other`, which may be NULL. */
+static void visit_tree(struct walk *w, const char *key, const struct conf_value *v, const struct conf_value *other)
 {
     char below[512];
 
     if (conf_value_is_scalar(v))
         visit_text(w, key, v->text);
     for (uint32_t i = 0; v && i < v->count; i++) {
+        const struct conf_value *same = v->type == CONF_V_OBJECT ? conf_value_get(other, view_of(v->keys[i])) : NULL;
+
+        if (same == v->items[i])
+            continue;
         if (v->type == CONF_V_OBJECT)
             (void)snprintf(below, sizeof(below), "%.300s.%.200s", key, v->keys[i]);
         else
             (void)snprintf(below, sizeof(below), "%.300s.%u", key, i + 1);
-        visit_tree(w, below, v->items[i]);
+        visit_tree(w, below, v->items[i], same);
     }
 }
 
@@ -148,7 +156,8 @@ static void visit_field(struct walk *w, const char *key, const struct conf_row *
     struct buffer text = { 0 };
 
     if (row->kind == CONF_KIND_RAW) {
-        visit_tree(w, key, *(const struct conf_value *const *)field);
+        visit_tree(w, key, *(const struct conf_value *const *)field,
+                   field == &w->conf->actions ? w->other_actions : NULL);
     } else if (row->kind == CONF_KIND_STRING || row->kind == CONF_KIND_SECRET) {
         visit_text(w, key, *(char *const *)field);
     } else if (row->kind == CONF_KIND_STRINGS) {
@@ -198,14 +207,20 @@ static uint64_t get_number(const json_t *part, const char *name)
 /* A sum, because the order of keys in a file has no meaning. */
 static void add_to_section(struct walk *w, const char *key, enum key_kind kind, const char *text)
 {
-    json_t *part;
+    json_t  *part;
+    uint64_t digest, sum;
 
     if (kind != KEY_SHARED)
         return;
     if (!json_object_get(w->parts, w->section))
         (void)json_object_set_new(w->parts, w->section, json_object());
     part = json_object_get(w->parts, w->section);
-    set_number(part, "digest", get_number(part, "digest") + digest_with(digest_with(0, view_of(key)), view_of(text)));
+    digest = digest_with(digest_with(0, view_of(key)), view_of(text));
+    sum = get_number(part, "digest") + (w->subtracts ? -digest : digest);
+    if (sum != 0)
+        set_number(part, "digest", sum);
+    else
+        (void)json_object_del(part, "digest");
 }
 
 /* An empty section is a part too: a node without authenticators differs from one that has some. */
@@ -220,6 +235,27 @@ static json_t *digest_sections(const struct conf *conf)
     }
     conf_walk(conf, visit_setting, &w);
     return w.parts;
+}
+
+static void sum_unshared(const struct conf *conf, const struct conf *other, bool subtracts)
+{
+    struct walk w = { .conf = conf, .visit = add_to_section, .parts = own.sections, .other_actions = other->actions, .subtracts = subtracts };
+
+    conf_walk_unshared(conf, other, visit_setting, &w);
+}
+
+/* Under the lock. After changes of single rules and actions, only those are hashed. */
+static void update_sections(struct conf *conf)
+{
+    if (own.summed && conf_is_same_load(own.summed, conf)) {
+        sum_unshared(own.summed, conf, true);
+        sum_unshared(conf, own.summed, false);
+    } else {
+        json_decref(own.sections);
+        own.sections = digest_sections(conf);
+    }
+    conf_unref(own.summed);
+    own.summed = conf_ref(conf);
 }
 
 /* ---- files ---- */
@@ -290,7 +326,6 @@ static void refresh_files(const char *also_below)
 
 static void on_conf_changed(UNUSED struct broker *b, const struct conf *before, const struct conf *after)
 {
-    replace_parts(&own.sections, NULL);
     if (before && conf_is_same_load(before, after)) {
         refresh_files("auth"); /* the change of one rule reloads only authentication and authorization */
     } else {
@@ -367,7 +402,12 @@ void digests_stop(void)
     replace_parts(&own.files, NULL);
     replace_parts(&own.states, NULL);
     replace_parts(&own.stops, NULL);
-    replace_parts(&own.sections, NULL);
+    (void)pthread_mutex_lock(&own.lock);
+    conf_unref(own.summed);
+    json_decref(own.sections);
+    own.summed = NULL;
+    own.sections = NULL;
+    (void)pthread_mutex_unlock(&own.lock);
 }
 
 json_t *digests_own(struct broker *b)
@@ -378,8 +418,8 @@ json_t *digests_own(struct broker *b)
 
     (void)pthread_mutex_lock(&own.lock);
     conf = broker_conf(b);
-    if (!own.sections)
-        own.sections = digest_sections(conf);
+    if (own.summed != conf)
+        update_sections(conf);
     parts = json_deep_copy(own.sections);
     files = json_deep_copy(own.files);
     states = json_deep_copy(own.states);

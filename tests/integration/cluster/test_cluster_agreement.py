@@ -13,6 +13,7 @@ from support.nodes.ctl import ctl, ok, refused
 from support.nodes.login import code, may_publish
 from support.nodes.ports import free_port
 from support.servers.authority import Authority
+from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("cluster_agreement")
@@ -248,3 +249,19 @@ def test_a_restarted_survivor_recovers_while_the_others_wait_with_empty_volumes(
         for start in starts:
             start.result()
         assert all("kept" in ok(node, "banned", "list") for node in lost)
+
+
+def test_nodes_that_followed_single_rules_and_actions_agree_with_one_that_loaded_all_files():
+    with Cluster(2) as (first, second), HttpServer() as server:
+        api = Api(first).login()
+        assert api.post("/connectors", {"type": "http", "name": "c", "url": f"http://127.0.0.1:{server.port}"}).status == 201
+        for name in "abcd":
+            assert api.post("/actions", {"type": "http", "name": name, "connector": "c"}).status == 201
+            assert api.post("/rules", {"id": name, "sql": f'SELECT * FROM "{name}"', "actions": [f"http:{name}"]}).status == 201
+            drift(api)    # each node computes its digests
+        assert api.put("/actions/http:a", {"connector": "c", "parameters": {"path": "/changed"}}).status == 200
+        assert api.put("/rules/b", {"sql": 'SELECT 1 FROM "t"', "actions": []}).status == 200
+        assert api.delete("/rules/c").status == 204 and api.delete("/actions/http:c").status == 204
+        ok(first, "conf", "reload")
+        eventually(lambda: Api(second).login().get("/actions/http:c").status == 404)
+        assert drift(api) == {}
