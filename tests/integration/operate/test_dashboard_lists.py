@@ -1,4 +1,4 @@
-"""The dashboard sorts clients, shows each node's free disk, and shows a large payload whole."""
+"""The dashboard sorts clients, shows each node's free disk, pages through actions, and shows a large payload whole."""
 import base64
 import json
 import re
@@ -28,8 +28,9 @@ def test_the_explorer_keeps_a_large_payload_of_a_single_topic():
 
 
 @pytest.mark.slow
-def test_the_pages_in_chromium():
-    with Broker(SETTINGS) as b, Client(b.port()) as client:
+def test_the_pages_in_chromium(tmp_path):
+    actions = f'\nconnectors.disk_log.file.filepath = "{tmp_path}/log"\n' + "".join(f"actions.disk_log.a{i}.connector = file\n" for i in range(53))
+    with Broker(SETTINGS + actions) as b, Client(b.port()) as client:
         client.connect("oven", keepalive=0)
         for name, queued in (("a", 1), ("b", 3), ("c", 2)):
             subprocess.run(["mosquitto_sub", "-h", "127.0.0.1", "-p", str(b.port()), "-i", name, "-c", "-q", "1", "-t", name, "-E"], check=True, timeout=60)

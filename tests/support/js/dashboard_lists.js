@@ -1,4 +1,4 @@
-// dashboard_lists.js URL PASSWORD - sorts the clients, reads a node's free disk, and opens a large payload. Prints what it saw as JSON.
+// dashboard_lists.js URL PASSWORD - sorts the clients, reads a node's free disk, pages through actions, and opens a large payload. Prints what it saw as JSON.
 'use strict'
 const { go, open, run } = require('./browser')
 const { accessibility, layout } = require('./page_checks')
@@ -6,7 +6,7 @@ const { accessibility, layout } = require('./page_checks')
 run(async () => {
   const { browser, page, errors } = await open()
 
-  await page.goto(process.argv[2])
+  await page.goto(`${process.argv[2]}/#/clients`)
   await page.locator('input[name=username]').fill('admin')
   await page.locator('input[name=password]').fill(process.argv[3])
   await page.keyboard.press('Enter')
@@ -19,6 +19,20 @@ run(async () => {
   const disk = await page.locator('td[data-label="Free disk"]').innerText()
 
   errors.push(...await layout(page))
+  const asked = new Set()
+  const showsActions = (count) => page.waitForFunction((n) => [...document.querySelectorAll('td[data-label=Sent]')].filter((cell) => cell.textContent === '0').length === n, count)
+
+  page.on('request', (request) => /\/actions\/.*\/metrics/.test(request.url()) && asked.add(request.url()))
+  await go(page, 'Connectors')
+  await showsActions(50)
+  if (asked.size !== 50) errors.push(`the first page asks for the counters of ${asked.size} actions`)
+  errors.push(...await accessibility(page), ...await layout(page))
+  await page.getByRole('button', { name: 'Next' }).click()
+  await showsActions(3)
+  await page.getByLabel('Name or status').fill('A52')
+  await page.getByRole('button', { name: 'Search' }).click()
+  await showsActions(1)
+  await page.getByRole('link', { name: 'disk_log:a52' }).waitFor()
   await go(page, 'Topic explorer')
   await page.locator('button.topic', { hasText: 'large' }).click()
   await page.getByRole('link', { name: 'Watch only this topic' }).click()

@@ -2,11 +2,12 @@
 import { essentialsOf } from "../alternatives.js";
 import { api, get, mayChange } from "../api.js";
 import { DISABLED_ACTION } from "../changes.js";
-import { act, button, card, createLink, crumbs, duration, facts, goTo, h, number, pill, poll, table, update, when } from "../dom.js";
+import { act, button, card, createLink, crumbs, duration, facts, field, goTo, h, number, pill, poll, searchForm, table, update, when } from "../dom.js";
 import { labelOf } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas, withFields, without } from "../form.js";
 import { placeOfConnector } from "../manual.js";
 import { lockOf, lockWithin } from "../locks.js";
+import { pages } from "./clients.js";
 
 export const idOf = (part) => `${part.type}:${part.name}`;
 export const at = (kind, id) => `/${kind}/${encodeURIComponent(id)}`;
@@ -22,10 +23,12 @@ const OLDER_REPORT = { checked: "The node that answered is older, and cannot say
 const EVERY_MS = 2000;
 const DEAD_LETTERS_SHOWN = 100;
 const DRAIN_POLL_MS = 1000;
+const ACTIONS_PER_PAGE = 50;    // each action's counters take one request
+const USERS_SHOWN = 10;    // of a connector
 
 // The actions, each with `metrics` and `backlogMs`, the age of its oldest queued record on any node.
-export async function actionsWithMetrics() {
-    return Promise.all((await get("/actions")).map(async (action) => {
+function withMetrics(actions) {
+    return Promise.all(actions.map(async (action) => {
         const { metrics = {}, node_metrics: nodes = [] } = await get(`${at("actions", idOf(action))}/metrics`).catch((error) => {
             if (error.status !== 404) throw error;
             return {};    // an action that never ran has no queue
@@ -34,6 +37,8 @@ export async function actionsWithMetrics() {
         return { ...action, metrics, backlogMs: Math.max(0, ...nodes.map((node) => node.backlog_age_ms ?? 0)) };
     }));
 }
+
+export const actionsWithMetrics = async () => withMetrics(await get("/actions"));
 
 // A connector has no queue and sends no records, so the other options do nothing there.
 function withoutQueueOptions(schema) {
@@ -217,19 +222,41 @@ async function edit(place, kind, id) {
     return poll(place, EVERY_MS, async () => update(head, await stateOf(place, kind, id, await get(at(kind, id)))));
 }
 
-async function show(place, [kind, id]) {
+function usersOf(connector) {
+    const names = [...connector.actions ?? [], ...connector.sources ?? []];
+
+    return names.slice(0, USERS_SHOWN).join(", ") + (names.length > USERS_SHOWN ? ` and ${number(names.length - USERS_SHOWN)} more` : "");
+}
+
+// The actions that the query's search and page select, and the `meta` of pages().
+function actionPage(actions, { search = "", page: asked }) {
+    const found = actions.filter((a) => `${idOf(a)} ${a.enable ? a.status : "disabled"}`.toLowerCase().includes(search.toLowerCase()));
+    const last = Math.ceil(found.length / ACTIONS_PER_PAGE);
+    const page = Math.max(1, Math.min(Math.trunc(asked) || 1, last));
+
+    return { shown: found.slice((page - 1) * ACTIONS_PER_PAGE, page * ACTIONS_PER_PAGE), meta: { page, count: found.length, hasnext: page < last } };
+}
+
+async function show(place, [kind, id], query) {
     if (Object.hasOwn(SINGULAR, kind)) return id ? edit(place, kind, id) : create(place, kind);
-    const [connectors, actions, sources, orphans] = await Promise.all([get("/connectors"), actionsWithMetrics(), get("/sources"), get("/orphaned_queues")]);
-    const figure = (name) => [(a) => number(a.metrics[name]), "number"];
-    const list = (which, columns, rows) => h("section.card", {},
-        h("div.bar.middle", {}, h("h2.grow", {}, labelOf(which)), createLink(`connectors/${which}/`, `Create ${SINGULAR[which]}`)),
-        table([["Name", (p) => partLink(which, p)], ["Status", state], ...columns, ["Reason", (p) => p.status_reason]], rows, `There are no ${which}.`));
+    const [connectors, actions, sources, orphans] = await Promise.all(["/connectors", "/actions", "/sources", "/orphaned_queues"].map((path) => get(path)));
+    const { shown, meta } = actionPage(actions, query);
+    const isPaged = shown.length < actions.length;
+    const list = (which, ...content) => h("section.card", {},
+        h("div.bar.middle", {}, h("h2.grow", {}, labelOf(which)), createLink(`connectors/${which}/`, `Create ${SINGULAR[which]}`)), content);
+    const partTable = (which, columns, rows, nothing = `There are no ${which}.`) => table([["Name", (p) => partLink(which, p)], ["Status", state], ...columns, ["Reason", (p) => p.status_reason]], rows, nothing);
+    const figure = (name) => [(a) => number(a.metrics?.[name]), "number"];
+    const actionTable = (rows) => partTable("actions", [["Queued", ...figure("queuing")], ["Sent", ...figure("success")], ["Dead letters", ...figure("failed_records")], ["Dropped", ...figure("dropped")]],
+        rows, isPaged ? "No actions found." : undefined);
+    const actionRows = h("div", {}, actionTable(shown));
 
     place.append(h("div.bar.middle", {}, h("span.grow", {}, "A connector reaches a server. Rules send to it through actions and receive from it through sources.")),
     orphanedQueues(place, orphans.data, actions),
-    list("connectors", [["Used by", (c) => [...c.actions ?? [], ...c.sources ?? []].join(", ")]], connectors),
-    list("actions", [["Queued", ...figure("queuing")], ["Sent", ...figure("success")], ["Dead letters", ...figure("failed_records")], ["Dropped", ...figure("dropped")]], actions),
-    list("sources", [["Connector", (s) => s.connector]], sources));
+    list("connectors", partTable("connectors", [["Used by", usersOf]], connectors)),
+    list("actions", (isPaged || Boolean(query.search)) && searchForm("connectors", field("Name or status", h("input", { name: "search", value: query.search }))),
+        actionRows, isPaged && pages("connectors", query, meta)),
+    list("sources", partTable("sources", [["Connector", (s) => s.connector]], sources)));
+    update(actionRows, actionTable(await withMetrics(shown)));
     return undefined;
 }
 
