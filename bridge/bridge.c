@@ -252,25 +252,26 @@ json_t *bridge_rule_outcomes(void)
     return all;
 }
 
-struct asked_failures {
+struct rule_report {
     const char *id;
-    json_t     *found;
+    json_t     *json;
 };
 
-static void take_failures(void *arg, const char *id, struct rule_counters *c)
+static void fill_report(void *arg, const char *id, struct rule_counters *c)
 {
-    struct asked_failures *a = arg;
+    struct rule_report *r = arg;
 
-    if (!a->found && strcmp(id, a->id) == 0)
-        a->found = rule_failures_json(&c->failures);
+    if (!r->json && strcmp(id, r->id) == 0)
+        r->json = json_pack("{s:o, s:o, s:o}", "metrics", rule_counters_json(c), "failures",
+                            rule_failures_json(&c->failures), "drops", rule_failures_json(&c->drops));
 }
 
-json_t *bridge_rule_failures(const char *id)
+json_t *bridge_rule_report(const char *id)
 {
-    struct asked_failures a = { .id = id };
+    struct rule_report r = { .id = id };
 
-    rules_each(take_failures, &a);
-    return a.found ? a.found : json_array();
+    rules_each(fill_report, &r);
+    return r.json ? r.json : json_pack("{s:{}, s:[], s:[]}", "metrics", "failures", "drops");
 }
 
 struct reset {

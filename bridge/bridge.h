@@ -103,8 +103,10 @@ MUST_USE json_t *bridge_rule_metrics(void);
 /* The same with `errors`, `successes`, `failed_results`, and the fields of the latest failure. */
 MUST_USE json_t *bridge_rule_outcomes(void);
 
-/* Why one of them failed: [{ reason, count, last_at, example }], the latest first; empty where no such rule is in force. */
-MUST_USE json_t *bridge_rule_failures(const char *id);
+/* { metrics, failures, drops } of one of them; all are empty if no such rule is in force. `failures` is
+ * [{ reason, count, last_at, example }], the latest first. `drops` has the same form, for the readings that a rule with state has
+ * dropped or adjusted. */
+MUST_USE json_t *bridge_rule_report(const char *id);
 
 /* Their counters begin at 0 again; false: no such rule is in force. */
 bool bridge_rule_reset(const char *id);
@@ -120,8 +122,6 @@ MUST_USE json_t *bridge_rule_warnings(const char *earlier_text, const char *text
 /* The placeholders in a rule's `actions` that its statement cannot fill: [text]. */
 MUST_USE json_t *bridge_unfilled_placeholders(const struct conf *conf, const char *text,
                                               const struct conf_value *actions);
-/* The readings that a rule with state has dropped or adjusted, in the form of bridge_rule_failures(). */
-MUST_USE json_t *bridge_rule_drops(const char *id);
 
 /* Replay of a stream's past through one rule, whose actions join the worker's hold (broker/core/receipts/hold.h). Thread: one worker. */
 struct bridge_replay;

@@ -1,7 +1,6 @@
 /* rule_alarms.c - alarms for rules that lose acknowledged messages: the publisher is never told of a rule's failure. */
 #include <stdio.h>
 
-#include "bridge/bridge.h"
 #include "bridge/rules/rule_parts.h"
 #include "bridge/rules/rule_review.h"
 #include "bridge/sql/stateful/engine.h"
@@ -46,27 +45,6 @@ void rule_report_drop(const struct rule *r, const struct engine_drop *drop)
     rule_failures_show(&r->counters->drops, reason, view_of(example));
     log_limited(LOG_WARN, NULL, "rule_reading_affected rule=%s reason=%s topic=\"%.*s\" offset_ms=%lld", r->id,
                 lack_name(drop->lack), VIEW_ARG(drop->topic), (long long)drop->offset_ms);
-}
-
-struct asked_drops {
-    const char *id;
-    json_t     *found;
-};
-
-static void take_drops(void *asked, const char *id, struct rule_counters *c)
-{
-    struct asked_drops *a = asked;
-
-    if (!a->found && strcmp(id, a->id) == 0)
-        a->found = rule_failures_json(&c->drops);
-}
-
-json_t *bridge_rule_drops(const char *id)
-{
-    struct asked_drops a = { .id = id };
-
-    rules_each(take_drops, &a);
-    return a.found ? a.found : json_array();
 }
 
 static void raise_dropping(const struct rule *r, const char *name)

@@ -190,17 +190,14 @@ void api_rule(struct call *c) { settings_change(c, show_rule); }
 void api_rule_metrics(struct call *c)
 {
     const struct conf_rule *r = rule_find(c);
-    json_t                 *all, *metrics;
+    json_t                 *own;
 
     if (!r)
         return;
-    all = bridge_rule_metrics();
-    metrics = json_object_get(all, r->id);    /* none: it is off, or cannot be read */
-    metrics = metrics ? json_incref(metrics) : json_object();
-    reply_json(c, 200, json_pack("{s:s, s:O, s:[{s:s, s:o, s:o, s:o}]}", "id", r->id, "metrics", metrics, "node_metrics", "node",
-                                 c->broker->node_name, "metrics", metrics, "failures", bridge_rule_failures(r->id), "drops", bridge_rule_drops(r->id)));
+    own = json_pack("{s:s}", "node", c->broker->node_name);
+    (void)json_object_update_new(own, bridge_rule_report(r->id));
+    reply_json(c, 200, json_pack("{s:s, s:O, s:[o]}", "id", r->id, "metrics", json_object_get(own, "metrics"), "node_metrics", own));
     together_parts(c);
-    json_decref(all);
 }
 
 void api_rule_metrics_reset(struct call *c)
