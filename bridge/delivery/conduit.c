@@ -438,12 +438,16 @@ uint64_t conduit_retry_ms(const struct conduit *l)
     return atomic_load(&l->stopping) ? 0 : min_u64(l->_next_ms, clock_monotonic_ms() + 1000);
 }
 
+uint64_t conduit_check_due_ms(const struct conduit *l)
+{
+    return l->_checked_ms + (l->type->poll_ms ? 0 : conduit_options(l)->health_check_interval);
+}
+
 void conduit_check(struct conduit *l)
 {
-    char     error[200] = "";
-    uint64_t interval_ms = l->type->poll_ms ? 0 : conduit_options(l)->health_check_interval;
+    char error[200] = "";
 
-    if (!l->handle || clock_monotonic_ms() < l->_checked_ms + interval_ms)
+    if (!l->handle || clock_monotonic_ms() < conduit_check_due_ms(l))
         return;
     l->_checked_ms = clock_monotonic_ms();
     if (l->type->check(l->handle, error, sizeof(error)))

@@ -173,7 +173,8 @@ void conduit_set_stalled(struct conduit *l, const char *why);
 /* Records wait for a part of the server, for this reason; NULL: no longer. The status stays `connected`. */
 void conduit_set_partial_failure(struct conduit *l, const char *why);
 /* Asks an idle server, as often as the settings say. */
-void conduit_check(struct conduit *l);
+void     conduit_check(struct conduit *l);
+uint64_t conduit_check_due_ms(const struct conduit *l);    /* monotonic */
 /* The step of a connector, which only checks that its server is there. */
 conduit_step_fn conduit_watch;
 /* Connects once and says how that went: for probes, which end early once *given_up is true. Thread: any that may wait. */

@@ -7,6 +7,7 @@
 #include "bridge/delivery/fallback.h"
 #include "bridge/delivery/sender_parts.h"
 #include "bridge/queue/sink_loss.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
@@ -17,6 +18,7 @@ enum {
     REJECTED_REST_MS = 100,    /* after a batch that settled nothing */
     QUOTA_LOGIN_MS = 1000,     /* Event Grid allows one login a second */
     IDLE_MS = 200,             /* without a queue */
+    SLEEP_MAX_MS = 15000,      /* with an empty queue */
 };
 
 /* ---- one record ---- */
@@ -419,10 +421,21 @@ static void sender_free(struct sender *s)
     free(s);
 }
 
+/* When a sender that waits for records runs again, unless one arrives. In a cluster it polls, because nothing wakes it when it
+ * becomes the leader of a queue or has to hand one over. */
+static uint64_t next_poll_ms(const struct sender *s)
+{
+    uint64_t now_ms = clock_monotonic_ms(), poll_ms = s->link->type->poll_ms ? s->link->type->poll_ms : 1000;
+
+    if (sinks_broker()->record_asks || s->committing || atomic_load(&s->queue->waiting) > 0)
+        return now_ms + poll_ms;
+    return max_u64(now_ms + poll_ms, min_u64(conduit_check_due_ms(s->link), now_ms + SLEEP_MAX_MS));
+}
+
 /* As sender_step(), while the link is up. */
 static uint64_t send_some(struct sender *s)
 {
-    uint64_t until_ms, poll_ms = s->link->type->poll_ms ? s->link->type->poll_ms : 1000;
+    uint64_t until_ms;
     bool     is_idle = s->reading;    /* the last step's read has brought nothing */
 
     if (sender_send_segment(s, &until_ms))
@@ -433,7 +446,7 @@ static uint64_t send_some(struct sender *s)
     }
     if (is_idle)
         conduit_check(s->link);
-    return s->reading && s->link->handle ? clock_monotonic_ms() + poll_ms : 0;
+    return s->reading && s->link->handle ? next_poll_ms(s) : 0;
 }
 
 uint64_t sender_step(struct conduit *l)
