@@ -17,6 +17,7 @@ enum { QOS_ALL = 1 | 2 | 4 };
 struct reading {
     const struct client_info *client;
     struct client_acl        *acl;
+    unsigned                  rules_max;
     struct buffer             text;    /* topics, one behind the other */
     char                     *error;
     size_t                    error_size;
@@ -48,8 +49,10 @@ static bool add(struct reading *r, const json_t *topic, struct client_acl_rule r
 
     if (!json_is_string(topic) || v.len == 0 || v.len > UINT16_MAX)
         return complain(r, "is not a topic", "topic");
-    if (r->acl->count == CLIENT_ACL_RULES_MAX)
-        return complain(r, "has too many rules", "");
+    if (r->acl->count == r->rules_max) {
+        (void)snprintf(r->error, r->error_size, "acl: has more than %u rules; each topic counts as one", r->rules_max);
+        return false;
+    }
     rule.exact = view_starts_with(v, VIEW("eq "));
     if (rule.exact)
         v = view_skip(v, 3);
@@ -288,11 +291,9 @@ static struct client_acl *pack(const struct reading *r)
     return acl;
 }
 
-enum status client_acl_read(const json_t *acl, const struct client_info *client, uint64_t expires_unix_ms,
-                            struct client_acl **out, char *error, size_t error_size)
+static enum status read_acl(const json_t *acl, struct reading r, uint64_t expires_unix_ms, struct client_acl **out)
 {
-    struct reading r = { .client = client, .error = error, .error_size = error_size };
-    bool           ok;
+    bool ok;
 
     r.acl = mem_zalloc(sizeof(*r.acl));
     r.acl->expires_unix_ms = expires_unix_ms;
@@ -310,9 +311,23 @@ enum status client_acl_read(const json_t *acl, const struct client_info *client,
     return ok ? ST_OK : ST_INVALID;
 }
 
+enum status client_acl_read(const json_t *acl, const struct client_info *client, uint64_t expires_unix_ms,
+                            struct client_acl **out, char *error, size_t error_size)
+{
+    struct reading r = { .client = client, .rules_max = CLIENT_ACL_RULES_MAX, .error = error, .error_size = error_size };
+
+    return read_acl(acl, r, expires_unix_ms, out);
+}
+
+enum status client_acl_read_up_to(const json_t *acl, unsigned rules_max, struct client_acl **out, char *error,
+                                  size_t error_size)
+{
+    return read_acl(acl, (struct reading){ .rules_max = rules_max, .error = error, .error_size = error_size }, 0, out);
+}
+
 struct client_acl *client_acl_read_as_denial(const json_t *rule, const struct client_info *client)
 {
-    struct reading         r = { .client = client, .acl = mem_zalloc(sizeof(*r.acl)) };
+    struct reading         r = { .client = client, .acl = mem_zalloc(sizeof(*r.acl)), .rules_max = CLIENT_ACL_RULES_MAX };
     struct client_acl_rule denial = { 0 };
     const json_t          *topics = json_object_get(rule, "topic");
     json_t                *all_topics = json_string("#");

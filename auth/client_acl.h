@@ -48,6 +48,9 @@ struct client_acl {
 /* Reads either form. client NULL: rules for anybody, without conditions on who it is. ST_INVALID: `error` says what is wrong; a list that is half understood is not used at all. */
 MUST_USE enum status client_acl_read(const json_t *acl, const struct client_info *client, uint64_t expires_unix_ms,
                                      struct client_acl **out, char *error, size_t error_size);
+/* The same for anybody, with another limit than CLIENT_ACL_RULES_MAX. */
+MUST_USE enum status client_acl_read_up_to(const json_t *acl, unsigned rules_max, struct client_acl **out, char *error,
+                                           size_t error_size);
 /* The widest denial that a rule of the new form may mean, if client_acl_read() refuses it: each part that cannot be read
  * matches everything. Its permission is not looked at. */
 MUST_USE struct client_acl *client_acl_read_as_denial(const json_t *rule, const struct client_info *client);

@@ -31,7 +31,7 @@ static struct acl_rules *read_stored_rules_for_all(void)
     char              error[200];
 
     if (rows)
-        (void)!acl_raw_read(rows, "built_in_database", &rules, error, sizeof(error));
+        (void)!acl_raw_read(rows, "built_in_database", ACL_BUILTIN_RULES_MAX, &rules, error, sizeof(error));
     json_decref(rows);
     return rules;
 }

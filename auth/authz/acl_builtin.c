@@ -113,7 +113,7 @@ static struct entry *entry_new(struct view key, struct view value)
     e->json = json_loadb(value.p, value.len, 0, NULL);
     e->bytes = estimate_bytes(e->json, value.len);
     state_memory_add(STATE_ACL_RULES, e->bytes);
-    if (e->json && acl_raw_read(e->json, name, &e->rules, error, sizeof(error)) == ST_OK)
+    if (e->json && acl_raw_read(e->json, name, ACL_BUILTIN_RULES_MAX, &e->rules, error, sizeof(error)) == ST_OK)
         return e;
     log_error(NULL, "authorization_rules_ignored key=\"%s\" reason=\"%s\"", name, error);    /* of a newer version? */
     entry_free(e);
@@ -194,7 +194,7 @@ static bool has_right_qos(const json_t *rule)
 enum status acl_builtin_check(const json_t *rules, char *error, size_t error_size)
 {
     struct acl_rules *compiled;
-    enum status       st = acl_raw_read(rules, "", &compiled, error, error_size);
+    enum status       st = acl_raw_read(rules, "", ACL_BUILTIN_RULES_MAX, &compiled, error, error_size);
 
     if (st != ST_OK)
         return st;
@@ -223,7 +223,7 @@ enum status acl_builtin_put(enum acl_for whom, struct view who, const json_t *ru
         (void)snprintf(error, error_size, "more than %u rules (max_rules)", atomic_load(&db.max_rules));
         return ST_LIMIT;
     }
-    st = acl_raw_read(rules, "", &compiled, error, error_size);
+    st = acl_raw_read(rules, "", ACL_BUILTIN_RULES_MAX, &compiled, error, error_size);
     if (st != ST_OK)
         return st;
     acl_rules_free(compiled);

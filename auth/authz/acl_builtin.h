@@ -17,6 +17,7 @@
 struct acl_source_ops;
 
 enum acl_for { ACL_FOR_CLIENTID, ACL_FOR_USERNAME, ACL_FOR_ALL };
+enum { ACL_BUILTIN_RULES_MAX = 10000 };    /* of one list: the largest value of the setting max_rules */
 
 /* ST_INVALID: `error` names a wrong value in the rules. acl_builtin_put() stores those that fail closed, and raises an alarm. */
 MUST_USE enum status acl_builtin_check(const json_t *rules, char *error, size_t error_size);

@@ -30,11 +30,12 @@ static void add(struct acl_builder *b, const struct client_acl_rule *from)
     acl_builder_add(b, &rule);
 }
 
-enum status acl_raw_read(const json_t *rules, const char *name, struct acl_rules **out, char *error, size_t error_size)
+enum status acl_raw_read(const json_t *rules, const char *name, unsigned rules_max, struct acl_rules **out, char *error,
+                         size_t error_size)
 {
     struct client_acl  *rows;
     struct acl_builder *b;
-    enum status         st = client_acl_read(rules, NULL, 0, &rows, error, error_size);
+    enum status         st = client_acl_read_up_to(rules, rules_max, &rows, error, error_size);
 
     if (st != ST_OK)
         return st;

@@ -11,6 +11,7 @@
 #include "auth/authz/acl_rules.h"
 #include "broker/lib/base/status.h"
 
-/* ST_INVALID: `error` says what is wrong; nothing comes of a list that is half understood. */
-MUST_USE enum status acl_raw_read(const json_t *rules, const char *name, struct acl_rules **out, char *error,
-                                  size_t error_size);
+/* ST_INVALID: `error` says what is wrong; nothing comes of a list that is half understood. Each topic counts
+ * towards `rules_max`. */
+MUST_USE enum status acl_raw_read(const json_t *rules, const char *name, unsigned rules_max, struct acl_rules **out,
+                                  char *error, size_t error_size);

@@ -6,6 +6,7 @@
 
 #include "auth/authz/acl_file.h"
 #include "auth/authz/acl_raw.h"
+#include "auth/client_acl.h"
 #include "auth/directory_name.h"
 #include "broker/lib/expr/regex.h"
 
@@ -257,7 +258,7 @@ enum status acl_role_rules(const char *name, const struct conf_value *rules, boo
     buffer_init(&text);
     conf_value_print(rules, &text, false);
     json = json_loadb(buffer_view(&text).p, buffer_len(&text), 0, NULL);
-    st = acl_raw_read(json, name, out, error, error_size);
+    st = acl_raw_read(json, name, CLIENT_ACL_RULES_MAX, out, error, error_size);
     json_decref(json);
     buffer_fini(&text);
     return st;

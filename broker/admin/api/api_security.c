@@ -1,4 +1,5 @@
 /* api_security.c - who may not connect, and the rules an operator makes for topics. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "auth/authn/stored_data.h"
@@ -13,6 +14,9 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/state_memory.h"
+#include "broker/store/node_state.h"
+#include "cluster/link/links.h"
+#include "cluster/tables/tables.h"
 
 /* ---- banned ---- */
 
@@ -242,10 +246,32 @@ static void list_rules(struct call *c, enum acl_for whom, const char *name, cons
     page_reply_numbered(c, &w.list.page, &w.list.rows, w.list.count);
 }
 
+/* acl_builtin_check(), and whether every node can store and read the list. */
+static enum status check_rules(const struct call *c, const json_t *rules, char *error, size_t size)
+{
+    struct client_acl *acl = NULL;
+    enum status        st = acl_builtin_check(rules, error, size);
+
+    if (st != ST_OK)
+        return st;
+    if (json_dumpb(rules, NULL, 0, JSON_COMPACT) > TABLES_VALUE_MAX) {
+        (void)snprintf(error, size, "the rules take more than %d bytes as JSON", TABLES_VALUE_MAX);
+        return ST_LIMIT;
+    }
+    if (node_state_all_know(c->broker->state, LINK_FEATURE_0_8))
+        return ST_OK;
+    st = client_acl_read(rules, NULL, 0, &acl, error, size);    /* release 0.7.0 ignores a list that this refuses */
+    client_acl_free(acl);
+    if (st != ST_OK)
+        (void)snprintf(error, size, "more than %d rules or topics need feature level %d", CLIENT_ACL_RULES_MAX,
+                       LINK_FEATURE_0_8);
+    return st;
+}
+
 static bool put_rules(struct call *c, enum acl_for whom, struct view who, const json_t *rules)
 {
     char        error[256] = "";
-    enum status st = acl_builtin_check(rules, error, sizeof(error));
+    enum status st = check_rules(c, rules, error, sizeof(error));
 
     if (st == ST_OK)
         st = acl_builtin_put(whom, who, rules, error, sizeof(error));
@@ -271,7 +297,7 @@ static bool are_valid_rules(struct call *c, const json_t *rules, size_t row_numb
             return false;
         }
     }
-    if (acl_builtin_check(rules, error, sizeof(error)) != ST_OK) {
+    if (check_rules(c, rules, error, sizeof(error)) != ST_OK) {
         reply_error(c, 400, "BAD_REQUEST", "%s, in row %zu", error, row_number);
         return false;
     }

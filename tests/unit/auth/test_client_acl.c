@@ -120,6 +120,22 @@ static void test_what_is_not_understood_is_refused_whole(void **state)
     }
 }
 
+static void test_the_refusal_of_a_long_list_names_the_limit(void **state)
+{
+    json_t            *topics = json_array(), *json = json_pack("{s:o}", "pub", topics);
+    struct client_acl *acl = NULL;
+    char               error[200];
+    (void)state;
+
+    for (unsigned i = 0; i <= CLIENT_ACL_RULES_MAX; i++)
+        (void)json_array_append_new(topics, json_string("t"));
+    assert_int_equal(client_acl_read(json, NULL, 0, &acl, error, sizeof(error)), ST_INVALID);
+    assert_string_equal(error, "acl: has more than 1000 rules; each topic counts as one");
+    assert_int_equal(client_acl_read_up_to(json, CLIENT_ACL_RULES_MAX + 1, &acl, error, sizeof(error)), ST_OK);
+    client_acl_free(acl);
+    json_decref(json);
+}
+
 static void test_networks(void **state)
 {
     static const char *const wrong[] = { "", "/", "10.0.0.0/33", "10.0.0.0/", "10.0.0.0/-1", "::/129", "host", "10.0.0.0/8x" };
@@ -142,6 +158,7 @@ int main(void)
         cmocka_unit_test(test_both_forms_are_read),
         cmocka_unit_test(test_rules_about_others_are_left_out),
         cmocka_unit_test(test_what_is_not_understood_is_refused_whole),
+        cmocka_unit_test(test_the_refusal_of_a_long_list_names_the_limit),
         cmocka_unit_test(test_networks),
     };
 
