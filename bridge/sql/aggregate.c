@@ -120,41 +120,145 @@ struct view collected_take_last(struct view *rest, int64_t *time_ms)
     return (struct view){ rest->p + rest->len, len };
 }
 
-/* Where a value of this time belongs. Most come in order, so the search begins at the end. */
-static size_t collected_offset_for(const struct accumulator *a, int64_t time_ms)
+static void put_collected(char *to, struct view record, int64_t time_ms)
 {
-    struct view rest = { a->extra, a->extra_len };
-    int64_t     last_ms;
+    uint32_t len = (uint32_t)record.len;
 
-    for (size_t end = rest.len; end > 0; end = rest.len) {
-        (void)collected_take_last(&rest, &last_ms);
-        if (last_ms <= time_ms)
-            return end;
+    memcpy(to, record.p, len);
+    memcpy(to + len, &time_ms, sizeof(time_ms));
+    memcpy(to + len + sizeof(time_ms), &len, sizeof(len));
+}
+
+static int64_t time_of_value(const char *bytes, uint32_t end)
+{
+    int64_t time_ms;
+
+    memcpy(&time_ms, bytes + end - TRAILER_BYTES, sizeof(time_ms));
+    return time_ms;
+}
+
+static void *resize_in_steps(void *p, size_t len)
+{
+    return mem_realloc(p, len < GROWTH_BYTES ? len + 1 : len | (GROWTH_BYTES - 1));
+}
+
+/*
+ * `extra` from the first value that comes out of order until the values are read or saved. The latest one is still dropped as
+ * soon as a bound is passed, because `extra_len` counts against the rule's memory limit, and so must not depend on when a
+ * node has saved its state.
+ */
+struct collected_heap {
+    char    *bytes;     /* values in the order of arrival, dropped ones included */
+    uint32_t len;
+    uint32_t ends[];    /* where the `count` kept values end in `bytes`: a binary heap, the latest first */
+};
+
+static bool is_later_value(const struct collected_heap *h, uint32_t end, uint32_t other_end)
+{
+    int64_t time_ms = time_of_value(h->bytes, end), other_ms = time_of_value(h->bytes, other_end);
+
+    return time_ms != other_ms ? time_ms > other_ms : end > other_end;
+}
+
+/* A descending array is a heap. */
+static void convert_to_heap(struct accumulator *a)
+{
+    struct collected_heap *h = mem_alloc(sizeof(*h) + (size_t)a->count * sizeof(h->ends[0]));
+    struct view            rest = { a->extra, a->extra_len };
+    int64_t                unused;
+
+    h->bytes = a->extra;
+    h->len = a->extra_len;
+    for (size_t i = 0; i < a->count; i++) {
+        h->ends[i] = (uint32_t)rest.len;
+        (void)collected_take_last(&rest, &unused);
     }
-    return 0;
+    a->extra = h;
+    a->is_heap = true;
+}
+
+static void push_value(struct accumulator *a, struct view record, int64_t time_ms)
+{
+    size_t                 at = (size_t)a->count;
+    struct collected_heap *h = a->extra = resize_in_steps(a->extra, sizeof(*h) + (at + 1) * sizeof(h->ends[0]));
+    uint32_t               end = h->len + (uint32_t)record.len + TRAILER_BYTES;
+
+    h->bytes = resize_in_steps(h->bytes, end);
+    put_collected(h->bytes + h->len, record, time_ms);
+    for (; at > 0 && is_later_value(h, end, h->ends[(at - 1) / 2]); at = (at - 1) / 2)
+        h->ends[at] = h->ends[(at - 1) / 2];
+    h->ends[at] = h->len = end;
+}
+
+/* Removes the latest value, and returns its record. `left` values remain. */
+static struct view pop_value(struct collected_heap *h, size_t left, int64_t *time_ms)
+{
+    struct view record = collected_take_last(&(struct view){ h->bytes, h->ends[0] }, time_ms);
+    size_t      at = 0;
+
+    for (size_t child = 1; child < left; at = child, child = 2 * at + 1) {
+        child += child + 1 < left && is_later_value(h, h->ends[child + 1], h->ends[child]);
+        if (is_later_value(h, h->ends[left], h->ends[child]))
+            break;
+        h->ends[at] = h->ends[child];
+    }
+    h->ends[at] = h->ends[left];
+    return record;
+}
+
+void accumulator_sort_collected(struct accumulator *a)
+{
+    struct collected_heap *h = a->extra;
+    size_t                 at = a->extra_len;
+
+    if (!a->is_heap)
+        return;
+    a->extra = mem_alloc(at + 1);
+    a->is_heap = false;
+    for (size_t left = (size_t)a->count; left > 0; left--) {
+        int64_t     time_ms;
+        struct view record = pop_value(h, left - 1, &time_ms);
+
+        at -= record.len + TRAILER_BYTES;
+        put_collected((char *)a->extra + at, record, time_ms);
+    }
+    free(h->bytes);
+    free(h);
+}
+
+static void drop_latest_value(struct accumulator *a)
+{
+    struct view record = a->is_heap ? pop_value(a->extra, (size_t)a->count - 1, &a->last_ms)
+                                    : collected_take_last(&(struct view){ a->extra, a->extra_len }, &a->last_ms);
+
+    a->extra_len -= (uint32_t)record.len + TRAILER_BYTES;
+    a->count--;
+    a->sum++;
 }
 
 void accumulator_collect(struct accumulator *a, struct view record, int64_t time_ms, size_t max_count)
 {
-    uint32_t    len = (uint32_t)record.len;
-    struct view kept = { .len = a->extra_len + record.len + TRAILER_BYTES };
-    size_t      at;
-    char       *bytes;
+    uint32_t len = a->extra_len + (uint32_t)record.len + TRAILER_BYTES;
 
     if (accumulator_is_cut(a) && time_ms >= a->last_ms) {
         a->sum++;
         return;
     }
-    at = collected_offset_for(a, time_ms);
-    kept.p = bytes = mem_realloc(a->extra, kept.len < GROWTH_BYTES ? kept.len : kept.len | (GROWTH_BYTES - 1));
-    memmove(bytes + at + len + TRAILER_BYTES, bytes + at, a->extra_len - at);
-    memcpy(bytes + at, record.p, len);
-    memcpy(bytes + at + len, &time_ms, sizeof(time_ms));
-    memcpy(bytes + at + len + sizeof(time_ms), &len, sizeof(len));
-    for (a->count++; a->count > max_count || kept.len > COLLECT_MAX_BYTES; a->count--, a->sum++)
-        (void)collected_take_last(&kept, &a->last_ms);
-    a->extra = accumulator_is_cut(a) ? mem_realloc(bytes, kept.len + 1) : bytes;
-    a->extra_len = (uint32_t)kept.len;
+    if (!a->is_heap && a->count > 0 && time_ms < time_of_value(a->extra, a->extra_len))
+        convert_to_heap(a);
+    if (a->is_heap) {
+        push_value(a, record, time_ms);
+    } else {
+        a->extra = resize_in_steps(a->extra, len);
+        put_collected((char *)a->extra + a->extra_len, record, time_ms);
+    }
+    a->extra_len = len;
+    for (a->count++; a->count > max_count || a->extra_len > COLLECT_MAX_BYTES;)
+        drop_latest_value(a);
+    if (a->is_heap && ((struct collected_heap *)a->extra)->len > a->extra_len + a->extra_len / 2)
+        accumulator_sort_collected(a);    /* frees the dropped values */
+    else if (!a->is_heap && a->extra_len < len)
+        a->extra = resize_in_steps(a->extra, a->extra_len);
 }
 
 static bool collected_is_whole(const struct accumulator *a)
@@ -200,7 +304,10 @@ enum aggregate aggregate_find(struct view name)
 
 void accumulator_fini(struct accumulator *a)
 {
+    if (a->is_heap)
+        free(((struct collected_heap *)a->extra)->bytes);
     free(a->extra);
+    a->is_heap = false;
     a->extra = NULL;
     a->extra_len = 0;
 }
@@ -348,8 +455,9 @@ struct value accumulator_result(const struct accumulator *a, enum aggregate kind
 enum { STORED_BYTES = 80 };
 _Static_assert(offsetof(struct accumulator, fractions) == STORED_BYTES, "the stored form of an accumulator is fixed");
 
-void accumulator_save(const struct accumulator *a, struct buffer *out)
+void accumulator_save(struct accumulator *a, struct buffer *out)
 {
+    accumulator_sort_collected(a);
     buffer_append(out, a, STORED_BYTES);
     put_le(out, a->fractions, 1);
     put_le_view(out, (struct view){ a->extra ? a->extra : "", a->extra_len }, 4);

@@ -42,6 +42,7 @@ struct accumulator {
     double         min, max, first, last;
     int64_t        first_ms, last_ms;
     bool           fractions;             /* not all were whole */
+    bool           is_heap;               /* collected values wait for accumulator_sort_collected() */
     uint32_t       extra_len;             /* bytes */
     void *
         extra; /* a digest; the sorted IDs of distinct values; a text; the first or last value as a record; or the collected values */
@@ -86,6 +87,8 @@ static inline bool accumulator_is_cut(const struct accumulator *a)
 {
     return a->sum > 0;
 }
+/* Puts the collected values into `extra` in the order of their times. It must precede any reading of them. */
+void accumulator_sort_collected(struct accumulator *a);
 /* Removes the last collected value from *rest, which begins as `extra`, and returns its record. */
 struct view collected_take_last(struct view *rest, int64_t *time_ms);
 /* Of two values with the same time, `other` has the later one. */
@@ -93,6 +96,6 @@ void accumulator_merge(struct accumulator *a, enum aggregate kind, const struct 
 /* percent: of a percentile. Null where there is nothing to tell. Not for the kinds that keep values. A text lies in `a`. */
 struct value accumulator_result(const struct accumulator *a, enum aggregate kind, double percent);
 
-void accumulator_save(const struct accumulator *a, struct buffer *out);
+void accumulator_save(struct accumulator *a, struct buffer *out);
 /* Into one that is all zero. False: damaged. */
 MUST_USE bool accumulator_load(struct accumulator *a, enum aggregate kind, struct cursor *c);

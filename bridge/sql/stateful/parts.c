@@ -370,13 +370,14 @@ static uint64_t count_distinct(const struct parts *p, uint32_t count, size_t agg
 }
 
 /* Appends the values of one part to `list`, which has room for them. */
-static bool append_collected(struct eval *e, const struct accumulator *a, struct value *list)
+static bool append_collected(struct eval *e, struct accumulator *a, struct value *list)
 {
     struct view rest = { eval_alloc(e, a->extra_len + 1), a->extra_len }, unused;
     int64_t     time_ms;
 
     if (!rest.p)
         return false;
+    accumulator_sort_collected(a);
     if (a->count > 0)    /* the texts of the result lie in this copy */
         memcpy((char *)(uintptr_t)rest.p, a->extra, a->extra_len);
     for (size_t i = (size_t)a->count; i > 0; i--) {
@@ -445,11 +446,11 @@ bool parts_compute(struct parts *p, const struct aggregate_call *calls, uint32_t
 
 void parts_save(const struct parts *p, const int *order, size_t width, struct buffer *out)
 {
-    static const struct accumulator empty;
+    struct accumulator empty = { 0 };
 
     put_le(out, p->count, 4);
     for (uint32_t k = 0; k < p->count; k++) {
-        const struct part *part = p->items[k];
+        struct part *part = p->items[k];
 
         put_signed(out, part->number);
         put_lacks(out, part->lacks);

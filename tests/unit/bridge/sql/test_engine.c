@@ -389,6 +389,56 @@ static void test_few_numbers_are_exact(void **state)
     accumulator_fini(&a);
 }
 
+/* The model is a sorted array that loses its last value while it is too long. */
+static void test_collected_values_in_any_order_are_stored_by_time_and_arrival(void **state)
+{
+    static const struct { int step, modulus; size_t max_count; int saves_every; } cases[] = {
+        { 999, 1000, 1000, 300 }, { 999, 1000, 40, 300 }, { 37, 101, 1000, 7 }, { 37, 101, 40, 300 }, { 37, 101, 1, 7 },
+    };
+    static const char text[] = "abcdefghijklmnopqrstuvwxyz";
+
+    (void)state;
+    for (size_t k = 0; k < ARRAY_LEN(cases); k++) {
+        struct { struct view record; int64_t time_ms; } model[300];
+        struct accumulator a = { 0 };
+        size_t             count = 0, bytes = 0;
+
+        for (int i = 1; i <= 300; i++) {
+            struct view        record = { text + i % 17, (size_t)(1 + i % 9) };
+            int64_t            time_ms = i * cases[k].step % cases[k].modulus;
+            size_t             at = count++;
+            struct accumulator loaded = { 0 };
+            struct buffer      saved = { 0 };
+            struct cursor      c;
+            struct view        rest;
+
+            accumulator_collect(&a, record, time_ms, cases[k].max_count);
+            for (; at > 0 && model[at - 1].time_ms > time_ms; at--)
+                model[at] = model[at - 1];
+            model[at].record = record;
+            model[at].time_ms = time_ms;
+            bytes += record.len;
+            if (count > cases[k].max_count)
+                bytes -= model[--count].record.len;
+            assert_int_equal(a.extra_len, bytes + 12 * count);
+            assert_int_equal(accumulator_is_cut(&a), (size_t)i > count);
+            if (i % cases[k].saves_every != 0)
+                continue;
+            accumulator_save(&a, &saved);
+            c = cursor_of(buffer_view(&saved));
+            assert_true(accumulator_load(&loaded, AGGREGATE_COLLECT, &c));
+            rest = (struct view){ loaded.extra, loaded.extra_len };
+            for (at = count; at > 0; at--) {
+                assert_true(view_eq(collected_take_last(&rest, &time_ms), model[at - 1].record));
+                assert_int_equal(time_ms, model[at - 1].time_ms);
+            }
+            accumulator_fini(&loaded);
+            buffer_fini(&saved);
+        }
+        accumulator_fini(&a);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -409,6 +459,7 @@ int main(void)
         cmocka_unit_test(test_what_is_refused),
         cmocka_unit_test(test_few_numbers_are_exact),
         cmocka_unit_test(test_aggregates_of_many_numbers),
+        cmocka_unit_test(test_collected_values_in_any_order_are_stored_by_time_and_arrival),
     };
     int failed = cmocka_run_group_tests(tests, NULL, NULL);
 

@@ -736,6 +736,12 @@ static void test_collect_is_bounded_in_bytes(void **state)
     add(&b, "a", "small, but it would follow a hole", T0 + 10);
     expect(&b, T0 + HOUR_MS, "{kept:8,n:11" FULL);
     end(&b);
+
+    begin(&b, COLLECT("length(collect(payload)) AS kept, nth(1, collect(at)) mod 1000 AS at", TUMBLING), MEMORY);
+    for (int i = 16; i > 0; i--)
+        add_at(&b, "a", payload, T0 + i, T0 + 100);
+    expect(&b, T0 + HOUR_MS, "{kept:8,at:1" FULL);
+    end(&b);
 }
 
 static void test_a_long_sliding_window(void **state)
