@@ -391,6 +391,17 @@ static bool check_dry_run(struct call *c)
     return false;
 }
 
+/* False after an answer. */
+static bool check_count(struct call *c, const char *name, unsigned max)
+{
+    uint64_t value = call_query_number(c, name, 1);
+
+    if (value >= 1 && value <= max)
+        return true;
+    reply_error(c, 400, "BAD_REQUEST", "%s: must be 1 to %u", name, max);
+    return false;
+}
+
 /* Unknown names are passed over, as EMQX does; wrong values are not. */
 static bool read_query(struct call *c)
 {
@@ -419,12 +430,7 @@ static bool read_query(struct call *c)
         c->query[c->query_count].name = name;
         c->query[c->query_count++].value = value;
     }
-    if (call_query_number(c, "page", 1) == 0 || call_query_number(c, "limit", 1) == 0 ||
-        call_query_number(c, "limit", 1) > 10000 || call_query_number(c, "page", 1) > 1000000000) {
-        reply_error(c, 400, "BAD_REQUEST", "page begins at 1, limit is 1 to 10000");
-        return false;
-    }
-    return true;
+    return check_count(c, "page", 1000000000) && check_count(c, "limit", 10000);
 }
 
 struct view call_query(const struct call *c, const char *name)
