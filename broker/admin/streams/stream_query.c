@@ -9,10 +9,21 @@
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/collection/annex.h"
 
-enum { SKIPPED_BYTES_MAX = 32 * MIB }; /* so that no page keeps a handler from other requests */
+enum {
+    SKIPPED_BYTES_MAX = 32 * MIB, /* so that no page keeps a handler from other requests */
+    FIRST_BATCH = 32,             /* ordinals */
+};
 
+/*
+ * A scan reads ahead, and it is not known how much of a shard a page needs. So the shard is read in batches, each twice as long as
+ * the one before: what is read in vain is about as much as what is used, at most.
+ */
 struct shard_scan {
-    struct collection_scan *scan; /* NULL: the range has no more in this shard */
+    struct broker          *broker;
+    struct collection      *collection;
+    struct surveyed_place   unread; /* behind the batch */
+    uint64_t                batch;  /* the length of the next one */
+    struct collection_scan *scan;   /* of the batch. NULL: the range has no more in this shard */
     struct message *const  *page;
     size_t                  at, count;
     uint64_t                origin_us; /* of page[at] */
@@ -47,6 +58,21 @@ static void close_shard(struct shard_scan *s)
     s->scan = NULL;
 }
 
+/* False: the shard has been read to its head. */
+static bool open_next_batch(struct shard_scan *s)
+{
+    struct surveyed_place place = s->unread;
+
+    close_shard(s);
+    if (place.figures.fid == 0 || place.start > place.figures.head)
+        return false;
+    place.figures.head = place.start + min_u64(s->batch - 1, place.figures.head - place.start);
+    s->scan = collection_scan_open(s->broker, &(struct survey){ s->collection, &place, 1, true });
+    s->unread.start = place.figures.head + 1;
+    s->batch *= 2;
+    return true;
+}
+
 /* Goes to the next message of the shard, or closes the scan. Stamps rise within a shard. */
 static enum status advance_shard(struct shard_scan *s, uint64_t end_stamp_us)
 {
@@ -54,8 +80,11 @@ static enum status advance_shard(struct shard_scan *s, uint64_t end_stamp_us)
     struct annex a = { 0 };
 
     if (++s->at >= s->count) {
-        s->at = 0;
-        st = collection_scan_next(s->scan, &s->page, &s->count);
+        s->at = s->count = 0;
+        if (s->scan)
+            st = collection_scan_next(s->scan, &s->page, &s->count);
+        while (st == ST_OK && s->count == 0 && open_next_batch(s))
+            st = collection_scan_next(s->scan, &s->page, &s->count);
     }
     if (s->count > 0)
         a = annex_of_message(s->page[s->at]);
@@ -97,9 +126,7 @@ static enum status merge_shards(struct broker *b, struct survey *survey, const s
     enum status        st = ST_OK;
 
     for (unsigned i = 0; i < survey->count && st == ST_OK; i++) {
-        if (survey->places[i].figures.fid == 0 || survey->places[i].start > survey->places[i].figures.head)
-            continue;
-        all[i].scan = collection_scan_open(b, &(struct survey){ survey->collection, &survey->places[i], 1, true });
+        all[i] = (struct shard_scan){ .broker = b, .collection = survey->collection, .unread = survey->places[i], .batch = FIRST_BATCH };
         st = advance_shard(&all[i], end_stamp_us);
     }
     while (st == ST_OK && (s = oldest_shard(all, survey->count))) {

@@ -14,6 +14,7 @@ from support.nodes.broker import ROOT, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ctl
 from support.nodes.federation_peers import client, send_all
+from support.nodes.login import metrics
 
 CONF = "streams.enable = true\n"
 SECOND_LEVEL = "nth(2, tokens(message.topic, '/'))"
@@ -83,10 +84,23 @@ def test_a_query_selects_by_topic_key_and_time_across_shards_and_a_restart():
             api = Api(b).login()
 
 
+def test_a_short_page_reads_little_from_disk_and_a_subscriber_after_it_misses_nothing(broker):
+    create(broker, "s")
+    send(broker, (("s/a/t", str(n)) for n in range(300)))
+    broker.restart()    # the messages are on disk only
+    api = Api(broker).login()
+    assert len(api.get("/stream/s/messages", limit=1).json["data"]) == 1
+    assert 0 < metrics(broker)["durable.read"] <= 32
+    with client(broker, "reader", "$stream/s@earliest") as reader:    # it begins with the query's cached read
+        for n in range(300):
+            assert int(reader.message().payload) == n
+    assert numbers([api], "s", limit=1000) == numbers([api], "s", limit=96) == list(range(300))
+
+
 def test_a_last_value_stream_is_paged_past_replaced_messages(broker):
     api = create(broker, "last", True)
-    send_numbers(broker, "last", range(70))
-    assert numbers([api], "last", limit=2) == list(range(63, 70))
+    send_numbers(broker, "last", range(700))
+    assert numbers([api], "last", limit=2) == list(range(693, 700))
 
 
 def test_a_search_reads_only_its_range_and_a_long_one_continues_on_the_next_page(broker):
@@ -112,7 +126,7 @@ def test_a_wrong_query_names_its_parameter(broker):
     create(broker, "other")
     send_numbers(broker, "other", range(2))
     foreign = api.get("/stream/other/messages", limit=1).json["meta"]["cursor"]
-    for name, value in ("topic", "a/#/b"), ("end", "noon"), ("end", "1"), ("cursor", "x"), ("cursor", foreign):
+    for name, value in ("topic", "a/#/b"), ("end", "noon"), ("end", "1"), ("cursor", "x"), ("cursor", foreign), ("limit", 10001):
         answer = api.get("/stream/wrong/messages", start=2, **{name: value})
         assert answer.status == 400 and answer.json["message"].startswith(f"{name}: "), answer.text
 

@@ -304,7 +304,7 @@ static void read_ahead(struct place *p)
                                    .fid = p->fid,
                                    .from = p->next,
                                    .max_bytes = read_bytes_max(r),
-                                   .max_count = read_count(r),
+                                   .max_count = (unsigned)min_u64(read_count(r) - 1, p->last - p->next) + 1,
                                    .done = on_read };
     p->is_reading = true;
     p->lacks_head = false;
