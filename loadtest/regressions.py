@@ -47,7 +47,7 @@ IN_MEMORY = "/dev/shm"    # so that the times show the broker's waits, and not t
 GATEWAY = flash.GATEWAY + "node.workers = 1\ndurable.shards = 1\n"
 CYCLES, CYCLE_S = 7, 0.25
 TAIL_RATE, TAIL_SECONDS = 1000, 2
-CONNECTIONS = 7500    # the allocator's caches vary by 100 kB, whatever the number
+CONNECTIONS = 7000    # clients get seven eighths of 8,192 descriptors; with fewer, the allocator's caches would decide
 FLASH_SECONDS = 10
 FLASH_CASES = ("qos0", "absent", "devices", "panel-devices", "qos1", "panel-qos1", "bridge-qos0", "bridge-qos1")
 

@@ -16,7 +16,7 @@ from table import Line, Options
 PUBLISHERS = 20
 MESSAGES_PER_S = 20000
 BYTES_PER_CONNECTION = 11000    # broker, load generator and both sockets
-TABLE_FILL = 0.85               # the kernel does not spread connections evenly over the workers
+TABLE_FILL = 0.8                # clients get seven eighths, and the kernel does not spread them evenly over the workers
 
 
 def check_memory(connections: int) -> None:
