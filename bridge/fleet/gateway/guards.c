@@ -6,6 +6,8 @@
 #include "conf/settings/features/anonymous_access.h"
 #include "conf/settings/features/managed.h"
 
+enum { CERTIFICATE_REQUIRED = 2 }; /* the guard "verify_peer"; 1: it is verified if the client has one */
+
 /* 0: none. 1: only a static authenticator without a list, which accepts any password. 2: a real one. */
 static int authentication_of(const struct conf *conf, const struct conf_listener *l)
 {
@@ -80,6 +82,14 @@ static bool is_weaker(const json_t *before, const json_t *after, const char *gua
     return fleet_number(after, guard) < fleet_number(before, guard);
 }
 
+/* A client that must show a certificate from now on is not anonymous, although it needs no login. */
+static bool opens_to_anonymous(const json_t *was, const json_t *now)
+{
+    bool adds_certificate = is_weaker(now, was, "verify_peer") && fleet_number(now, "verify_peer") == CERTIFICATE_REQUIRED;
+
+    return is_weaker(was, now, "authentication") || (is_weaker(was, now, "refuses_anonymous") && !adds_certificate);
+}
+
 bool fleet_guards_are_kept(const json_t *before, const json_t *after, const char *opens, bool may_listen,
                            char reason[static FLEET_REASON_SIZE])
 {
@@ -91,7 +101,7 @@ bool fleet_guards_are_kept(const json_t *before, const json_t *after, const char
 
         if ((!may_listen && !fleet_text_is(was, "bind", json_text_at(now, "bind")) &&
              !fleet_has_consent(opens, id, was ? "moves the listener" : "opens the listener", id, reason)) ||
-            ((is_weaker(was, now, "authentication") || is_weaker(was, now, "refuses_anonymous")) &&
+            (opens_to_anonymous(was, now) &&
              !fleet_has_consent(opens, "authentication", "admits anonymous clients on", id, reason)) ||
             (is_weaker(was, now, "verify_peer") &&
              !fleet_has_consent(opens, "verify_peer", "admits clients without a certificate on", id, reason)))

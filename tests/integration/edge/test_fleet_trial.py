@@ -156,6 +156,7 @@ def test_a_login_that_the_settings_do_not_decide_is_tried_by_a_new_connection(fl
         server.headers = {"content-type": "application/json"}
         server.answer = lambda request: (200, json.dumps({"result": request[1][1:]}).encode())
         settings = 'authentication = [{ mechanism = password_based, backend = http, method = post, url = "%s/%s" }]'
+        assert not site.failure(passwords(oven="s3cret"))    # a first authenticator would disconnect the client before the trial does
         for answer, is_kept in ("deny", False), ("allow", True):
             plc = site.client("plc", version=4, username="oven", password="s3cret")
             rollout = site.send(settings % (server.url, answer))
@@ -169,6 +170,20 @@ def test_a_login_that_the_settings_do_not_decide_is_tried_by_a_new_connection(fl
         site.client("robot", "cell/#", username="robot", password="r0bot")
         rules = '\nauthorization.sources = [{ type = http, method = post, url = "%s/deny" }]' % server.url
         assert "the subscription cell/# of client robot" in site.failure(settings % (server.url, "allow") + rules)
+
+
+def test_requiring_a_certificate_needs_no_consent_but_an_optional_one_does_not_excuse_anonymous_access(fleet, tmp_path):
+    authority = Authority(tmp_path, "plant")
+    authority.issue("gateway")
+    listener = (f'listeners.ssl.plc {{ bind = "127.0.0.1:0", ssl_options {{ cacertfile = "{authority.pem}"\n'
+                f'certfile = "{authority.folder}/gateway.pem", keyfile = "{authority.folder}/gateway.key" }} }}\n')
+    verify = "listeners.ssl.plc.ssl_options { verify = verify_peer, fail_if_no_peer_cert = %s }\n"
+    with Site(fleet) as site:
+        assert not site.failure(listener, "--opens", "ssl:plc")
+        opened = listener + verify % "false" + "edge.allow_anonymous = true\n" + passwords(oven="s3cret").replace(
+            "authentication", "listeners.tcp.default.authentication", 1)
+        assert "admits anonymous clients on ssl:plc" in site.failure(opened)
+        assert not site.failure(listener + verify % "true")
 
 
 @pytest.mark.slow
