@@ -381,6 +381,7 @@ def test_the_dashboard_forms(server):
                                                   stdin=subprocess.DEVNULL, timeout=500))
         assert seen["findings"] == [] and seen["ldapFilter"] == "INPUT"
         assert "HOST[:PORT]." in seen["help"] and not any("redis" in text for text in seen["help"])
+        assert "HOST[:PORT]; with several, separated by commas, the next is used when one fails." in seen["ldapHelp"]
         assert "Server" in seen["single"] and not {"Servers", "Replica set name"} & set(seen["single"])
         assert "Salt position" in seen["single"] and "redis" not in seen["text"]
         assert "Server" not in seen["rs"] and {"Servers", "Replica set name"} <= set(seen["rs"])

@@ -35,6 +35,7 @@ run(async () => {
   await begin('Authentication', 'Create authenticator')
   await field('Type').selectOption('password_based:ldap')
   seen.ldapFilter = await field('Filter').evaluate((input) => input.tagName)
+  seen.ldapHelp = await main.locator('.setting:visible > small').allTextContents()
   await field('Type').selectOption('password_based:mongodb')
   for (const type of ['rs', 'single']) {
     await field('Deployment').selectOption(type)

@@ -41,7 +41,7 @@ export const presetOf = (backend) => ({ mongodb: { filter: { username: "${userna
 // The part of a shared field that applies to this mechanism or backend.
 function narrowed(key, field, names) {
     const mechanism = names.find((name) => Object.hasOwn(ALGORITHMS, name));
-    const description = field.description?.replace(/; (\w+): [^;.]*/g, (clause, owner) => Object.hasOwn(BACKENDS, owner) && !names.includes(owner) ? "" : clause)
+    const description = field.description?.replace(/; (\w+): ([^;.]*)/g, (_, owner, clause) => names.includes(owner) ? `; ${clause}` : "")
         .replace(/^[a-z_, ]+: (?!.*: )(.)/, (_, initial) => initial.toUpperCase());
 
     if (key === "database") return { ...field, description: names.includes("redis") ? "Number of the database." : "Name of the database." };
