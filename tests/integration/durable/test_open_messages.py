@@ -432,7 +432,7 @@ def test_a_group_goes_on_and_keeps_it_through_a_crash(topic_filter, nodes, tmp_p
 
 @pytest.mark.slow
 def test_retention_counts_each_open_message_of_a_group_once():
-    with Broker(SECURE) as b, client(b, "reader", keepalive=0, **DURABLE) as reader:
+    with Broker(SECURE + "durable_sessions.message_retention_period = 1d") as b, client(b, "reader", keepalive=0, **DURABLE) as reader:
         reader.subscribe(f"$share/g/{TOPIC}", 1)
         for payload in b"first", b"second":
             leave_open(b, reader, payload)
