@@ -108,16 +108,17 @@ def test_backlog_of_a_renamed_or_removed_link_is_reported(authority, cloud):
 
 def test_site_that_acknowledges_without_reading_is_closed(authority, cloud):
     api, writer, noise = Api(cloud).login(), client(cloud, ""), random.Random(1)
-    size, reason = 900000, 'reason="the peer acknowledges without reading"'
+    size, reason = 32000, 'reason="the peer acknowledges without reading"'    # a larger payload would go in parts
 
-    def has_queued_or_closed(count):
-        return reason in cloud.log_text() or api.get("/clients/%24federation%2Fdeaf").json.get("send_oct", 0) > count * size
+    def queued_bytes():
+        return api.get("/clients/%24federation%2Fdeaf").json.get("send_oct", 0)
 
     with HandmadeSite(authority, "deaf", cloud) as site:
         site.greet(1, wants=["plant/deaf/#"])
-        for count in range(1, 60):
+        for count in range(1, 1700):
+            before = queued_bytes()
             writer.publish("plant/deaf/t", noise.randbytes(size), 1)
-            eventually(lambda: has_queued_or_closed(count))
+            eventually(lambda before=before: reason in cloud.log_text() or queued_bytes() > before + size)
             if reason in cloud.log_text():
                 break
             site.send_frames(frame(ACK, number(0, 6) + number(count, 6) + number(0, 6)))
