@@ -177,8 +177,9 @@ class Plant(ExitStack):
         with Client(self.nodes[0].port("ssl:plant"), tls=tls, timeout=60) as office, mqtt(self.gateway.port(), "sensor") as sensor:
             assert office.connect("office").code == 0 and office.subscribe("plant/#", 1).codes == [1]
             assert sensor.publish("plant/basel/oven", payload, 1).code < 0x80
-            # A session that is not durable can get the last reading before a crash again.
-            assert list(iter(lambda: office.message().payload, payload)) in ([], [b"%d" % (self.sent - 1)])
+            # A session that is not durable can get the last readings before a crash again: simulated days pass in a moment.
+            repeated = [int(earlier) for earlier in iter(lambda: office.message().payload, payload)]
+            assert repeated == list(range(self.sent - len(repeated), self.sent))
             assert office.publish("cmd/basel/oven", payload, 1).code < 0x80
         for consumer in self.consumers:
             consumer.owed.append(payload)
