@@ -68,9 +68,10 @@ struct known_node {
     struct clock_reading clock;
     struct health_space  space;
     struct health_shuns  shuns;
-    uint64_t             heard_ms;       /* its last pong arrived; 0: never, as the next two */
+    uint64_t             heard_ms;       /* its last pong arrived; 0: never, as the next three */
     uint64_t             answered_ms;    /* the ping of that pong left */
     uint64_t             relayed_ms;     /* a peer reported that it reaches this node */
+    uint64_t             withdrawn_ms;   /* it last reported that it had withdrawn */
 };
 
 struct node_health {
@@ -238,17 +239,18 @@ static void survey_space(struct survey *s, const struct known_node *core)
 }
 
 /* The load that fills a volume also delays reports and slows disks. Such a core still has its room. If it did not count, a full
- * node would think itself needed, and make all nodes refuse. */
+ * node would think itself needed, and make all nodes refuse. A core that has just returned may need its room for what it has missed. */
 static void survey_room(const struct node_health *h, struct survey *s, const struct known_node *core)
 {
     unsigned role = core->standing.flags & (IS_MEMBER | IS_WITHDRAWN);
     bool     is_known = is_recent(h, core->heard_ms, ROOM_KNOWN_MS);
+    unsigned best_level = is_recent(h, core->withdrawn_ms, SHRINK_MS) ? SPACE_AT_RESERVE : SPACE_FINE;
 
     s->recent_cores += role != 0 && (is_known || is_relayed(h, core));
     if (role != IS_MEMBER || !is_known)
         return;
     s->most_held_bytes = max_u64(s->most_held_bytes, core->space.held_bytes);
-    for (unsigned level = core->space.level; level <= SPACE_CRITICAL; level++)
+    for (unsigned level = max_u32(core->space.level, best_level); level <= SPACE_CRITICAL; level++)
         s->cores_up_to[level]++;
 }
 
@@ -591,6 +593,8 @@ void node_health_heard(struct node_health *h, uint64_t from, struct view report,
     n->heard_ms = h->now_ms;
     n->answered_ms = max_u64(n->answered_ms, h->now_ms - min_u64(h->now_ms, round_trip_us / 1000));
     n->standing.flags = (unsigned)read_le(&in, 1);    /* an empty report reads as zeros: no member to rely on */
+    if (n->standing.flags & IS_WITHDRAWN)
+        n->withdrawn_ms = h->now_ms;
     n->faults = (unsigned)read_le(&in, 1);
     n->standing.reach = (unsigned)read_le(&in, 2);
     n->digest = read_le(&in, 8);

@@ -92,12 +92,29 @@ static void test_it_returns_only_when_another_node_stays_away(UNUSED void **stat
     assert_false(node_health_state(nodes[FULL].health)->is_withdrawn);
 }
 
+static void test_it_does_not_rely_on_a_node_that_has_yet_to_catch_up(UNUSED void **state)
+{
+    assert_full_node_withdraws();
+    nodes[FULL].input.space.level = SPACE_FINE;
+    assert_false(refuses_within(3000));
+    assert_false(node_health_state(nodes[FULL].health)->is_withdrawn);
+
+    nodes[LOADED].input.space.level = SPACE_CRITICAL;
+    assert_true(refuses_within(10000));
+    assert_false(node_health_state(nodes[LOADED].health)->is_withdrawn);
+
+    (void)refuses_within(6000); /* the returned node has caught up, and still has room */
+    assert_true(node_health_state(nodes[LOADED].health)->is_withdrawn);
+    assert_false(refuses_within(2000));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_it_withdraws_although_reports_are_late, setup, teardown),
         cmocka_unit_test_setup_teardown(test_it_withdraws_although_another_disk_is_slow, setup, teardown),
         cmocka_unit_test_setup_teardown(test_it_returns_only_when_another_node_stays_away, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_it_does_not_rely_on_a_node_that_has_yet_to_catch_up, setup, teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
