@@ -132,7 +132,9 @@ class Release:
         self.values.update(values)
         self.helm_upgrade("--wait", f"--timeout={PATIENCE}s")
         self.await_ready()
-        self.address = self.namespace.get("services", self.name)["spec"]["clusterIP"]
+        service = self.namespace.get("services", self.name)["spec"]
+        self.address = service["clusterIP"]
+        self.await_routed(*(port["port"] for port in service["ports"]))
 
     def revision(self):
         return json.loads(self.namespace.helm("history", self.name, "-o", "json"))[-1]["revision"]
@@ -186,14 +188,14 @@ class Release:
     def secret(self, suffix):
         return {key: base64.b64decode(value) for key, value in self.namespace.get("secrets", f"{self.name}-{suffix}")["data"].items()}
 
-    def await_routed(self, port):
-        """kube-proxy learns of a new pod after Helm does."""
-        def is_routed():
+    def await_routed(self, *ports):
+        """Until one of the ports answers. kube-proxy learns of a new pod after Helm does."""
+        def is_routed(port):
             with socket.socket() as probe:
                 probe.settimeout(5)
                 return probe.connect_ex((self.address, port)) == 0
 
-        eventually(is_routed, pause=1)
+        eventually(lambda: any(map(is_routed, ports)), pause=1)
 
     def assert_login_works(self, ca):
         """Through the Service, on a new connection for each request, so that all pods are asked."""
