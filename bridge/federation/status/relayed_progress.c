@@ -62,14 +62,17 @@ static uint64_t earliest_time_ms(const struct fed_claim *claim, uint64_t relay_m
     return time_ms - min_u64(time_ms, claim->rtt_ms);
 }
 
-/* What goes beyond the heartbeats is the time of a message, and no clock of the relay has changed that. */
-static uint64_t claimed_until_ms(const struct fed_claim *claim, unsigned site_lane)
+/* What goes beyond the heartbeats is the time of a message, and no clock of the relay has changed that.
+ * The relay repeats the times of a silent site. Their first conversion stays the limit, in case the relay's clock falls behind. */
+static uint64_t claimed_until_ms(const struct fed_claim *claim, unsigned site_lane, const struct fed_report *report)
 {
     const struct fed_lane_times *times = &claim->lanes[site_lane];
+    uint64_t relay_ms = max_u64(times->proven_ms, claim->complete_until_ms), time_ms = earliest_time_ms(claim, relay_ms);
+    bool     is_repeated = report->complete_until_ms > 0 && claim->complete_until_ms == report->relayed.complete_until_ms;
 
     if (times->until_ms > times->proven_ms)
         return min_u64(times->until_ms, clock_unix_ms());
-    return earliest_time_ms(claim, max_u64(times->proven_ms, claim->complete_until_ms));
+    return is_repeated ? min_u64(time_ms, report->complete_until_ms + relay_ms - claim->complete_until_ms) : time_ms;
 }
 
 /* ---- sites ---- */
@@ -344,7 +347,7 @@ void fed_relayed_seal(struct fed_session *s)
 
 /* ---- time ---- */
 
-static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned lane)
+static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned lane, const struct fed_report *report)
 {
     struct relay_lane *l = &r->lanes[lane];
     uint64_t           proven_ms = s->progress.lanes[lane].proven_ms;
@@ -363,7 +366,7 @@ static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned
             pair->earlier = pair->latest;
         if (has_new_claim)
             pair->until_ms =
-                max_u64(fed_progress_unless_ahead(pair->until_ms), claimed_until_ms(&l->proven, site_lane));
+                max_u64(fed_progress_unless_ahead(pair->until_ms), claimed_until_ms(&l->proven, site_lane, report));
     }
 }
 
@@ -426,7 +429,7 @@ void fed_relayed_run(struct fed_session *s)
         if (report.relayed.is_withdrawn)
             continue;
         for (unsigned lane = 0; lane < LANES; lane++)
-            accept_proofs(s, r, lane);
+            accept_proofs(s, r, lane, &report);
         advance_complete_until(s, r, &report);
         if (collect_lane_times(r, report.lanes))
             fed_progress_tell_times(s->worker, r->site, report.lanes);

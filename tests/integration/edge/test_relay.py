@@ -79,6 +79,29 @@ def test_a_gateway_that_is_cut_off_keeps_its_time_and_its_windows_and_delays_no_
         assert plant.counts("count")[2:] == [(A, 10), (A, 1)] and plant.counts("silence") == []
 
 
+def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_falls_behind(tmp_path):
+    def await_relayed_times():
+        for _ in range(4):    # heartbeats: the relay repeats the times, and then proves them
+            plant.await_arrival("dmz")
+
+    with Plant(tmp_path, counting("count")) as plant:
+        plant.add("dmz")
+        gateway = plant.add(A)
+        plant.begin_a_minute()
+        plant.publish(A, {})
+        plant.await_arrival(A)
+        gateway.cut()
+        plant.publish(A, {})
+        await_relayed_times()
+        plant.skip(120, [plant.broker])
+        await_relayed_times()
+        assert plant.counts("count") == []
+        for site in plant.sites.values():
+            site.broker.advance_clock(120)
+        gateway.connect()
+        assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
+
+
 def test_a_loss_on_either_hop_is_a_gap_and_marks_the_windows(tmp_path):
     def overflow(name):
         site = plant.sites[name]

@@ -4,7 +4,7 @@ import time
 from contextlib import ExitStack
 
 from support.nodes.api import Api
-from support.nodes.broker import Broker
+from support.nodes.broker import Broker, advance_without_controls
 from support.nodes.federation_peers import Site, accepting, client, send_all
 from support.nodes.plant_and_cloud import federation_of
 from support.servers.authority import Authority
@@ -48,10 +48,14 @@ class Cloud(ExitStack):
     def now_ms(self):
         return int((time.time() + self.ahead_s) * 1000)
 
-    def skip(self, seconds):
+    def skip(self, seconds, brokers=None):
         self.ahead_s += seconds
-        for broker in (self.broker, *(site.broker for site in self.sites.values())):
-            broker.advance_clock(seconds)
+        brokers = brokers or [self.broker, *(site.broker for site in self.sites.values())]
+        if any(broker.has_test_controls for broker in brokers):
+            for broker in brokers:
+                broker.advance_clock(seconds)
+        else:    # one by one, their clocks would differ for seconds
+            advance_without_controls(brokers, seconds)
         if self.broker.running:
             self.api = Api(self.broker).login(password=PASSWORD)
 
