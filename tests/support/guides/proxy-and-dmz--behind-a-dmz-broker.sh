@@ -22,6 +22,7 @@ echo 'listeners.tcp.bind = "127.0.0.1:1883"' > nanomq.conf
 
 MAINSPRING_NODE__DATA_DIR=$PWD/cloud
 retry prints 'basel:line1.*state=connected.*alarm_count=0' mainspring ctl sites list
+retry mainspring ctl --site basel:line1 clients list    # its first report follows the connection
 #run mainspring ctl sites list
 
 mosquitto_sub -p 1884 -c -i cloud -q 1 -t 'plant/#' -E
