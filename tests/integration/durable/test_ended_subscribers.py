@@ -44,6 +44,7 @@ def test_the_queue_of_a_frozen_member_is_lost_only_without_another_member(has_ot
         assert 0 < metrics(b)["delivery.lost"] - (0 if has_other_member else 299) <= 100
 
 
+@pytest.mark.controls    # without them, a step of the clock is a longer pause than the heir may make
 def test_a_member_that_inherits_more_than_the_bound_stays_while_it_reads():
     texts = [text.ljust(100_000) for text in numbered(330)]
     with Broker(SMALL + "memory_guard.limit = 256MB") as b, ExitStack() as stack:
