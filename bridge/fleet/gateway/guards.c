@@ -85,7 +85,8 @@ static bool is_weaker(const json_t *before, const json_t *after, const char *gua
 /* A client that must show a certificate from now on is not anonymous, although it needs no login. */
 static bool opens_to_anonymous(const json_t *was, const json_t *now)
 {
-    bool adds_certificate = is_weaker(now, was, "verify_peer") && fleet_number(now, "verify_peer") == CERTIFICATE_REQUIRED;
+    bool adds_certificate =
+        is_weaker(now, was, "verify_peer") && fleet_number(now, "verify_peer") == CERTIFICATE_REQUIRED;
 
     return is_weaker(was, now, "authentication") || (is_weaker(was, now, "refuses_anonymous") && !adds_certificate);
 }

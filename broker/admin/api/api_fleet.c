@@ -125,8 +125,9 @@ static void run_at_site(struct call *c, const json_t *site)
     if (!fleet_text_is(site, "state", "connected"))
         reply_error(c, 503, "SERVICE_UNAVAILABLE", "the site is not connected");
     else if (!fleet_list_has(json_object_get(site, "functions"), "commands"))
-        reply_error(c, 409, "BAD_REQUEST",
-                    "commands are unavailable at this site: it has no federation.gateway.link, or has not reported yet");
+        reply_error(
+            c, 409, "BAD_REQUEST",
+            "commands are unavailable at this site: it has no federation.gateway.link, or has not reported yet");
     else if (!elsewhere_by_name(c, json_text_at(site, "node"), FLEET_COMMAND_MS + ELSEWHERE_WAIT_MS) &&
              succeeded(c, fleet_site_run(c->path[0].p, c->body, user, &answer, reason), reason))
         reply_json(c, 200, answer);
