@@ -67,8 +67,8 @@ static uint64_t earliest_time_ms(const struct fed_claim *claim, uint64_t relay_m
 static uint64_t claimed_until_ms(const struct fed_claim *claim, unsigned site_lane, const struct fed_report *report)
 {
     const struct fed_lane_times *times = &claim->lanes[site_lane];
-    uint64_t                     relay_ms = max_u64(times->proven_ms, claim->complete_until_ms),
-             time_ms = earliest_time_ms(claim, relay_ms);
+    uint64_t relay_ms = max_u64(times->proven_ms, claim->complete_until_ms);
+    uint64_t time_ms = earliest_time_ms(claim, relay_ms);
     bool     is_repeated = report->complete_until_ms > 0 && claim->complete_until_ms == report->relayed.complete_until_ms;
 
     if (times->until_ms > times->proven_ms)
