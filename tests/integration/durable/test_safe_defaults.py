@@ -4,7 +4,7 @@ import pytest
 from support.mqtt.durable_steps import numbered, payloads, send
 from support.mqtt.mqtt_raw import publish
 from support.nodes.api import Api
-from support.nodes.broker import SECURE, Broker
+from support.nodes.broker import SECURE, Broker, is_static
 from support.nodes.cluster import Cluster
 from support.nodes.data_path import DataPath, action
 from support.nodes.federation_peers import Site, accepting, client, linking, retained
@@ -20,6 +20,7 @@ SMALL = "node.workers = 1, durable.shards = 1\n"
 @pytest.mark.parametrize("conf, code", [("", QUOTA_EXCEEDED), ("durable.small_footprint = true", 0),
                                         ("actions.http.erp.resource_opts.overflow = isolate", 0)])
 def test_a_full_action_queue_refuses_although_a_tool_watches_except_on_a_gateway(conf, code):
+    code = 0 if is_static() else code    # the static file is always a gateway
     dead = action("http", "erp", f'url = "http://127.0.0.1:{free_port()}"', "", "max_buffer_records = 1")
     with DataPath(SECURE + SMALL + dead + conf) as b, client(b, "tool", "#"), client(b, "plc") as plc:
         assert plc.publish("erp/t", b"first", 1).code == 0

@@ -93,6 +93,10 @@ def change_speed(port, watcher, *values, name="press"):
         watcher.until(f"plant/{name}/speed", value=value)
 
 
+def queued(api):
+    return api.get("/actions/sparkplug:edge_node/metrics").json["metrics"]["queuing"]
+
+
 @pytest.fixture
 def port():
     with tcp_server([7] + [0] * 19) as port:
@@ -166,10 +170,11 @@ def test_readings_of_an_outage_are_history_also_after_a_crash(port):
             host.until("DDATA", speed=3)
             assert [(m["verb"], m["metrics"][0]["value"]) for m in host.seen[:2]] == [("NBIRTH", 1), ("DBIRTH", 3)]
             assert host.history() == [1, 2, 3]
+            eventually(lambda: queued(api) == 0)    # a gateway removes sent readings later, and holds new ones back
             host.send(online=False, timestamp=6)
             host.until("NDEATH", bdSeq=1)
         change_speed(port, watcher, 4, 5)
-        eventually(lambda: api.get("/actions/sparkplug:edge_node/metrics").json["metrics"]["queuing"] >= 2)
+        eventually(lambda: queued(api) >= 2)
         broker.kill9()
         broker.write_conf(broker.conf_file.read_text().replace(f'127.0.0.1:{port}"', f'127.0.0.1:{free_port()}"'))
         with Host(broker.start().port()) as host:    # the history of a device that is offline now

@@ -14,7 +14,7 @@ import pytest
 from support.devices import snap7
 from support.devices.station import FIRST_SERIAL, ModbusStation, OpcUaStation, PartStation, S7Station, torque_of
 from support.nodes.api import Api
-from support.nodes.broker import Broker, not_in_static_file, shim
+from support.nodes.broker import Broker, shim
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok, run
 from support.nodes.devices import driver_pids
@@ -165,7 +165,6 @@ def test_the_acknowledgement_obeys_writable_and_the_limits() -> None:
 
 
 def test_nothing_is_acknowledged_while_the_disk_hangs(tmp_path: Path) -> None:
-    not_in_static_file("preloading")
     delay = tmp_path / "delay"
     delay.write_bytes(bytes(8))
     with ModbusStation() as plc:
