@@ -48,9 +48,12 @@ def pass_messages(b, reader, count):
                 reader.send_bytes(*(ack(PUBACK, m.packet_id) for m in got))
 
 
-def assert_nothing_else(b, reader):
+def assert_nothing_else(b, reader, may_repeat=None):
     send(b, b"marker")
-    assert reader.message().payload == b"marker"
+    payload = reader.message().payload
+    if payload == may_repeat:
+        payload = reader.message().payload
+    assert payload == b"marker"
     assert reader.drain() == []
     b.barrier()
 
@@ -418,7 +421,8 @@ def test_a_group_goes_on_and_keeps_it_through_a_crash(topic_filter, nodes, tmp_p
             crash(b)
         with client(b, "reader", **DURABLE) as reader:
             assert reader.message().payload == b"open"
-            assert_nothing_else(b, reader)
+            # A dispatcher that moves to the returned node can repeat a QoS 1 message whose PUBACK is not stored yet.
+            assert_nothing_else(b, reader, may_repeat=b"open" if nodes > 1 else None)
             crash(b)
         with client(b, "reader", **DURABLE) as reader:
             assert_nothing_else(b, reader)
