@@ -64,6 +64,7 @@ class Plant(ExitStack):
         """make: as for Cluster."""
         super().__init__()
         self.folder, self.now_s, self.sent, self.ends_s = folder, 0, 0, {}
+        self.sent_at_crash = 0
         self.ca, self.line = Authority(folder, "plant", days=3650), Gate(None)
         for what in LIFETIME_DAYS:
             self.renew(what)
@@ -164,6 +165,7 @@ class Plant(ExitStack):
     def switch_off_for(self, seconds):
         for b in self.brokers:
             b.kill9()
+        self.sent_at_crash = self.sent
         self._move_clocks(seconds, "jump-clock")
         self.cluster.start(*self.nodes)
         self.line.target = self.nodes[0].port("ssl:default")
@@ -180,6 +182,7 @@ class Plant(ExitStack):
             # A session that is not durable can get the last readings before a crash again: simulated days pass in a moment.
             repeated = [int(earlier) for earlier in iter(lambda: office.message().payload, payload)]
             assert repeated == list(range(self.sent - len(repeated), self.sent))
+            assert len(repeated) <= 1 or self.sent == self.sent_at_crash + 1
             assert office.publish("cmd/basel/oven", payload, 1).code < 0x80
         for consumer in self.consumers:
             consumer.owed.append(payload)
