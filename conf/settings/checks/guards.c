@@ -1,11 +1,13 @@
 /*
- * guards.c - settings of EMQX's missing features that keep somebody out or keep tenants apart. See ignored.h.
+ * guards.c - settings that should keep somebody out or keep tenants apart, and that this build lacks. See ignored.h.
  *
  * docs/internals/management.md lists them with their consequences. ignored.c finds those of authenticators and sources.
  */
 #include <stdio.h>
 
 #include "conf/settings/checks/ignored.h"
+#include "conf/settings/checks/unknown.h"
+#include "conf/settings/features/anonymous_access.h"
 #include "conf/settings/features/bundles.h"
 #include "conf/settings/types/type.h"
 
@@ -55,6 +57,25 @@ static void find_managed_certs(struct conf *c, struct conf_arena *a, struct conf
         "files in certfile, keyfile and cacertfile, and remove the key");
 }
 
+/* Without a login, only ssl_options keep clients out, and an unknown key there may be the one that should. */
+static void find_unknown_tls_keys(struct conf *c, struct conf_arena *a, struct conf_report *r, const char *listener,
+                                  const struct conf_listener *l)
+{
+    char prefix[KEY_MAX + 40];
+
+    if (l->enable_authn != CONF_AUTHN_OFF || conf_listener_requires_certificate(l))
+        return;
+    (void)snprintf(prefix, sizeof(prefix), "%s.ssl_options.", listener);
+    for (size_t i = 0, count = r->count; i < count; i++) {
+        const struct conf_issue *issue = &r->items[i];
+
+        if (view_starts_with(view_of(issue->key), view_of(prefix)) && conf_issue_is_new_key(issue, NULL, c->_tree))
+            conf_guard_add(c, a, r, CONF_GUARD_TLS, &l->ssl_options, issue->key,
+                           "this listener requires no login and no certificate, and has an unknown TLS key, so it "
+                           "refuses every client; correct or remove the key");
+    }
+}
+
 /* A plugin can do anything. Only its name tells whether it is about access. */
 static void find_plugins(struct conf *c, struct conf_arena *a, struct conf_report *r)
 {
@@ -89,8 +110,10 @@ void conf_find_feature_guards(struct conf *c, struct conf_arena *a, struct conf_
         const struct conf_listener *l = &c->listeners[i];
 
         conf_listener_key(l, key, sizeof(key));
-        if (l->enable && (l->type == CONF_SSL || l->type == CONF_WSS))
+        if (l->enable && (l->type == CONF_SSL || l->type == CONF_WSS)) {
             find_managed_certs(c, a, r, key, &l->ssl_options);
+            find_unknown_tls_keys(c, a, r, key, l);
+        }
     }
     if (c->dashboard.listeners.https.enable && c->dashboard.listeners.https.bind.port != 0)
         find_managed_certs(c, a, r, "dashboard.listeners.https", &c->dashboard.listeners.https.ssl_options);

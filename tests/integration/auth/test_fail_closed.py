@@ -26,6 +26,20 @@ def test_an_access_plugin_refuses_everybody_until_it_is_disabled():
         assert [a for a in Api(b).login().get("/alarms").json["data"] if "guard" in a["name"]] == []
 
 
+def test_a_misspelt_tls_key_closes_only_a_listener_that_would_admit_everybody():
+    def without_certificate():
+        with Client(b.port("ssl:default"), tls=ssl.create_default_context(cafile=certificates().ca)) as c:
+            return c.connect().code
+
+    with Broker("listeners.ssl.default { enable_authn = false, ssl_options.verfy = verify_peer }", listeners=("tcp", "ssl")) as b:
+        assert (without_certificate(), code(b)) == (NOT_AUTHORIZED, 0)
+        assert "missing_guard/listeners.ssl.default.ssl_options.verfy" in ctl(b, "alarms", "list")
+        assert run("check", "-c", b.conf_file).returncode == 1
+
+        reload(b, ", ssl_options.verfy = verify_peer", "")
+        assert without_certificate() == 0
+
+
 def test_an_unusable_authenticator_or_source_refuses_and_raises_an_alarm():
     with Broker("""
 listeners.tcp.ldap { bind = "127.0.0.1:0", authentication = [
