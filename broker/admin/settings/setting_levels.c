@@ -9,6 +9,7 @@
 #include "broker/lib/base/file.h"
 #include "broker/store/node_state.h"
 #include "cluster/link/links.h"
+#include "conf/settings/features/anonymous_access.h"
 #include "conf/settings/features/managed.h"
 #include "conf/settings/walk.h"
 
@@ -128,6 +129,26 @@ static bool is_fleet_update(const char *data_dir)
            view_starts_with(view_of(program), view_of(folder));
 }
 
+/* Release 0.7.0 allowed the clients of a loopback listener what no rule matches, also those that log in. */
+static void report_loopback_logins(const struct conf *conf, struct conf_report *report)
+{
+    char key[400];
+
+    if (conf->profile == CONF_PROFILE_LEGACY || conf_key_is_set(conf, "authorization.no_match"))
+        return;
+    for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
+        bool has_logins = conf_anonymous_access(conf, l) == CONF_ADMITS_NOBODY || conf_listener_requires_certificate(l);
+
+        if (!l->enable || !has_logins || !conf_listener_is_on_loopback(l))
+            continue;
+        conf_listener_key(l, key, sizeof(key));
+        conf_report_at(
+            report, conf, CONF_NOTICE, key,
+            "after the upgrade, a client that logs in on this loopback listener needs an access rule for its "
+            "topics; test each with `ctl acl explain`");
+    }
+}
+
 void setting_levels_report(const struct conf *conf, struct conf_report *report)
 {
     const char *key = "cluster.link.feature_level";
@@ -136,6 +157,8 @@ void setting_levels_report(const struct conf *conf, struct conf_report *report)
     bool        is_old = stored_level != 0 && stored_level < LINK_FEATURE_OLDEST;
     bool        is_single = !node_state_expects_peers(conf->data_dir, conf);
 
+    if (stored_level != 0 && stored_level < LINK_FEATURE)
+        report_loopback_logins(conf, report);
     if (limit != 0 && limit < LINK_FEATURE_OLDEST)
         conf_report_at(report, conf, CONF_ERROR, key, "this release needs at least %d; remove the setting",
                        LINK_FEATURE_OLDEST);
