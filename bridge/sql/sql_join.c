@@ -212,6 +212,8 @@ void parse_from(struct parser *p)
         return;
     parser_expect_keyword(p, KW_FROM, "FROM");
     parse_topics(p, SIDE_LEFT);
+    if (p->token.type == TOKEN_SYMBOL && p->token.symbol == '/')
+        parser_complain(p, "a topic with several levels needs double quotes,");
     after_topics = p->token;
     alias = parse_alias(p);
     if (alias.len > 0)

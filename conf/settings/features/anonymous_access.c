@@ -86,8 +86,8 @@ void conf_limit_anonymous_access(struct conf *c, bool is_nanomq, struct conf_are
         c->authentication[0].users = conf_value_new(a, CONF_V_ARRAY, "", 0);
     conf_report_add(r, CONF_INVALID, conf_value_at(c->_tree, "edge.allow_anonymous")->file, 0,
                     is_nanomq ? "auth.allow_anonymous" : "edge.allow_anonymous",
-                    "%s. A gateway with a link or devices refuses them otherwise. If none is needed, set passwords, or "
-                    "bind the listeners to 127.0.0.1",
+                    "%s. A gateway with a link or devices refuses them otherwise. If none is needed, set passwords "
+                    "(`ctl admit`), or bind the listeners to 127.0.0.1",
                     is_nanomq ? CONF_ALLOW_ANONYMOUS_ADVICE
                               : "to admit anonymous clients of other hosts, write `edge.allow_anonymous = true`");
 }

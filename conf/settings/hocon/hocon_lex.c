@@ -154,6 +154,9 @@ struct hocon_token hocon_next(struct hocon_lexer *l)
         return lex_ref(l, t);
     if (is_word_char(l->left.p[0]))
         return lex_word(l, t);
+    if (view_starts_with(l->left, VIEW("“")) || view_starts_with(l->left, VIEW("”")) ||
+        view_starts_with(l->left, VIEW("„")))
+        return bad(t, "this is a typographic quotation mark; write \" instead");
     return bad(t, "this character needs quotes around the text it is in");
 }
 

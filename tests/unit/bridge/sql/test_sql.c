@@ -210,6 +210,7 @@ static void test_what_fails_says_why(void **state)
         { "SELECT nothing(1) FROM t", "? unknown function \"nothing\" at \"(1) FROM t\" (byte 14)" },
         { "SELECT 'a FROM t", "? a quote that is not closed at \"'a FROM t\" (byte 7)" },
         { "SELECT a FROM t WHERE a = 1 ORDER BY b", "? unexpected text at \"ORDER BY b\" (byte 28)" },
+        { "SELECT a FROM t/#", "? a topic with several levels needs double quotes, at \"/#\" (byte 15)" },
         { "SELECT md5() AS a FROM t", "? md5: wrong number of arguments, 0, at \"AS a FROM t\" (byte 13)" },
     };
 

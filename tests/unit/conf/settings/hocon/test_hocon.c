@@ -121,6 +121,8 @@ static void test_what_is_not_hocon_says_why(void **state)
 {
     static const struct row rows[] = {
         { "a = /tmp", NULL, "needs quotes" },
+        { "a = “1MB”", NULL, "typographic quotation mark" },
+        { "a = „1MB“", NULL, "typographic quotation mark" },
         { "a = 0.0.0.0:1883", NULL, "needs quotes" },
         { "a = \"x", NULL, "not closed on its line" },
         { "a = \"x\ny\"", NULL, "not closed on its line" },
