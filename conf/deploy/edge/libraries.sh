@@ -179,9 +179,11 @@ build_newest() {
     echo "$stamp" >"$root/$name.version"
 }
 
+# Its build file asks for the policies of a CMake older than 3.5, which CMake 4 refuses.
 build_websockets() {
     build_newest libwebsockets -DLWS_WITH_LIBUV=ON -DLWS_WITH_EVLIB_PLUGINS=OFF -DLWS_WITH_SHARED=OFF -DLWS_IPV6=ON \
-        -DLWS_WITH_EXTERNAL_POLL=ON -DLWS_WITHOUT_TESTAPPS=ON -DLWS_WITH_MINIMAL_EXAMPLES=OFF -DDISABLE_WERROR=ON
+        -DLWS_WITH_EXTERNAL_POLL=ON -DLWS_WITHOUT_TESTAPPS=ON -DLWS_WITH_MINIMAL_EXAMPLES=OFF -DDISABLE_WERROR=ON \
+        -DCMAKE_POLICY_VERSION_MINIMUM=3.5
 }
 
 # Without a bundle of its own, curl trusts what OpenSSL trusts (broker/edge/static_start.c).
