@@ -190,12 +190,8 @@ static void test_missing_guards_are_found(void **state)
         { "listeners.wss.default.ssl_options.managed_certs = [{ bundle_name = a }]", MAINSPRING_WITH_MANAGED_CERTS ? -1 : CONF_GUARD_TLS },
         { "listeners.wss.default.ssl_options.managed_certs = []", -1 },
         { "listeners.wss.default { enable_authn = false, ssl_options.verfy = verify_peer }", CONF_GUARD_TLS },
-        { "listeners.ssl.a { bind = 1, enable_authn = false, ssl_options { verify = verify_peer, fail_if_no_peer = "
-          "true } }",
-          CONF_GUARD_TLS },
-        { "listeners.ssl.default { enable_authn = false, ssl_options { verify = verify_peer, fail_if_no_peer_cert = "
-          "true, x = 1 } }",
-          -1 },
+        { "listeners.ssl.a { bind = 1, enable_authn = false, ssl_options.fail_if_no_peer = true }", CONF_GUARD_TLS },
+        { "listeners.ssl.a { bind = 1, enable_authn = false, ssl_options { verify = verify_peer, x = 1 } }", -1 },
         { "listeners.ssl.default { enable_authn = false, ssl_options.cacerts = [a], x = 1 }", -1 },
         { "listeners.ssl.default { enable = false, enable_authn = false, ssl_options.x = 1 }", -1 },
         { "listeners.ssl.default.ssl_options.x = 1, listeners.wss.default.enable_authn = false", -1 },
