@@ -22,6 +22,7 @@ struct fed_relayed {
     bool                keeps_order, must_store_report;
     struct site_feed    feed;
     struct fed_claim    latest;
+    struct fed_claim    reference;        /* an earlier one, whose sent_ms converts the site's times after it */
     uint64_t            advanced_ms;      /* arrived_ms of the claim that gave its "complete until" */
     struct relay_lane {
         unsigned         site_lanes;      /* a bit for each lane of the site that feeds it */
@@ -62,18 +63,32 @@ static uint64_t earliest_time_ms(const struct fed_claim *claim, uint64_t relay_m
     return time_ms - min_u64(time_ms, claim->rtt_ms);
 }
 
-/* What goes beyond the heartbeats is the time of a message, and no clock of the relay has changed that.
- * The relay repeats the times of a silent site. Their first conversion stays the limit, in case the relay's clock falls behind. */
-static uint64_t claimed_until_ms(const struct fed_claim *claim, unsigned site_lane, const struct fed_report *report)
+/* The relay's clock can fall behind between a site's time and the claim of it, as when its machine is paused. So the time is also
+ * converted by a comparison of the clocks from before it, and the earlier result counts. */
+static uint64_t site_time_ms(const struct fed_relayed *r, const struct fed_report *report,
+                             const struct fed_claim *claim, uint64_t relay_ms)
+{
+    uint64_t time_ms = earliest_time_ms(claim, relay_ms);
+    uint64_t before_here_ms = report->complete_until_ms, before_there_ms = report->relayed.complete_until_ms;
+
+    if (r->reference.arrived_ms != 0 && r->reference.sent_ms <= relay_ms) {
+        before_there_ms = r->reference.sent_ms;
+        before_here_ms = earliest_time_ms(&r->reference, before_there_ms);
+    }
+    if (before_here_ms == 0)
+        return time_ms;
+    return min_u64(time_ms, before_here_ms + (relay_ms - min_u64(relay_ms, before_there_ms)));
+}
+
+/* What goes beyond the heartbeats is the time of a message, and no clock of the relay has changed that. */
+static uint64_t claimed_until_ms(const struct fed_relayed *r, const struct fed_report *report,
+                                 const struct fed_claim *claim, unsigned site_lane)
 {
     const struct fed_lane_times *times = &claim->lanes[site_lane];
-    uint64_t relay_ms = max_u64(times->proven_ms, claim->complete_until_ms);
-    uint64_t time_ms = earliest_time_ms(claim, relay_ms);
-    bool     is_repeated = report->complete_until_ms > 0 && claim->complete_until_ms == report->relayed.complete_until_ms;
 
     if (times->until_ms > times->proven_ms)
         return min_u64(times->until_ms, clock_unix_ms());
-    return is_repeated ? min_u64(time_ms, report->complete_until_ms + relay_ms - claim->complete_until_ms) : time_ms;
+    return site_time_ms(r, report, claim, max_u64(times->proven_ms, claim->complete_until_ms));
 }
 
 /* ---- sites ---- */
@@ -367,7 +382,7 @@ static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned
             pair->earlier = pair->latest;
         if (has_new_claim)
             pair->until_ms =
-                max_u64(fed_progress_unless_ahead(pair->until_ms), claimed_until_ms(&l->proven, site_lane, report));
+                max_u64(fed_progress_unless_ahead(pair->until_ms), claimed_until_ms(r, report, &l->proven, site_lane));
     }
 }
 
@@ -389,7 +404,13 @@ static bool collect_lane_times(const struct fed_relayed *r, struct fed_lane_time
     return has_changed;
 }
 
-/* A time is converted only once, so that of a silent site stands still whatever the clocks do. */
+/* A reference is kept until the site's time has passed it, or until the relay's clock goes back. */
+static void renew_reference(struct fed_relayed *r, const struct fed_claim *claim)
+{
+    if (claim->complete_until_ms >= r->reference.sent_ms || claim->sent_ms < r->reference.sent_ms)
+        r->reference = *claim;
+}
+
 static void advance_complete_until(struct fed_session *s, struct fed_relayed *r, struct fed_report *report)
 {
     const struct fed_claim *oldest = &r->lanes[0].proven;
@@ -400,10 +421,10 @@ static void advance_complete_until(struct fed_session *s, struct fed_relayed *r,
     if (oldest->arrived_ms == r->advanced_ms || fed_standby_holds_site(report))
         return;
     r->advanced_ms = oldest->arrived_ms;
-    if (oldest->complete_until_ms != report->relayed.complete_until_ms || report->complete_until_ms == 0)
-        report->complete_until_ms =
-            max_u64(report->complete_until_ms, earliest_time_ms(oldest, oldest->complete_until_ms));
+    report->complete_until_ms =
+        max_u64(report->complete_until_ms, site_time_ms(r, report, oldest, oldest->complete_until_ms));
     report->relayed.complete_until_ms = oldest->complete_until_ms;
+    renew_reference(r, oldest);
     if (report->complete_until_ms > 0)
         fed_progress_advance_feed(s->worker, &r->feed, report->complete_until_ms);
 }

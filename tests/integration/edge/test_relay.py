@@ -2,10 +2,13 @@
 import os
 import shutil
 
+import pytest
+
 from support.nodes.completeness import ACTION, Cloud, await_backlog_at
 from support.nodes.ctl import ok, refused
 from support.nodes.data_path import rule
 from support.nodes.federation_peers import HELLO, HandmadeSite, Site, accepting, await_log, client, frame, hello, number, retained
+from support.nodes.plant_and_cloud import federation_of
 from support.nodes.ports import free_port
 from support.waiting import eventually
 
@@ -79,27 +82,46 @@ def test_a_gateway_that_is_cut_off_keeps_its_time_and_its_windows_and_delays_no_
         assert plant.counts("count")[2:] == [(A, 10), (A, 1)] and plant.counts("silence") == []
 
 
-def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_falls_behind(tmp_path):
+@pytest.mark.parametrize("is_last_time_known", [True, False])
+def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_falls_behind(is_last_time_known, tmp_path):
+    """As when the relay's machine is paused. The gateway's last time reaches the cloud before or after the pause."""
     def await_relayed_times():
         for _ in range(4):    # heartbeats: the relay repeats the times, and then proves them
             plant.await_arrival("dmz")
 
     with Plant(tmp_path, counting("count")) as plant:
-        plant.add("dmz")
-        gateway = plant.add(A)
+        relay, gateway = plant.add("dmz"), plant.add(A)
         plant.begin_a_minute()
         plant.publish(A, {})
         plant.await_arrival(A)
+        if not is_last_time_known:
+            relay.cut()
+            moment_ms = plant.now_ms()
+            eventually(lambda: federation_of(relay.broker)["sites"][0]["complete_until_ms"] > moment_ms, pause=0.3)
         gateway.cut()
+        cut_ms = plant.now_ms()
         plant.publish(A, {})
-        await_relayed_times()
+        if is_last_time_known:
+            await_relayed_times()
         plant.skip(120, [plant.broker])
+        if not is_last_time_known:
+            relay.connect()
         await_relayed_times()
-        assert plant.counts("count") == []
+        assert plant.counts("count") == [] and plant.rows()[A]["complete_until_ms"] < cut_ms
         for site in plant.sites.values():
             site.broker.advance_clock(120)
         gateway.connect()
         assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
+
+
+def test_a_gateways_time_catches_up_although_the_relays_clock_stays_behind(tmp_path):
+    with Plant(tmp_path) as plant:
+        for name in ("dmz", A):
+            plant.add(name)
+        plant.await_arrival(A)
+        plant.skip(3600, [plant.broker])
+        plant.await_arrival(A)
+        assert plant.rows()[A]["complete_until_ms"] <= plant.now_ms()
 
 
 def test_a_loss_on_either_hop_is_a_gap_and_marks_the_windows(tmp_path):
