@@ -335,13 +335,14 @@ class PahoPython(Client):
 
     def close(self):
         if hasattr(self, "_client"):
-            sock = self._client.socket()
+            sock, thread = self._client.socket(), self._client._thread
             self._client.on_disconnect = None
             self._client.disconnect = lambda *a, **k: None    # __del__ must not say goodbye either
             self._client._thread_terminate = True    # and wake the thread, which else looks once a second
             if self._client._sockpairW:
                 self._client._sockpairW.send(b"0")
-            self._client.loop_stop()
+            if thread:    # loop_stop() of paho 2 fails if the thread ends during the call
+                thread.join()
             if sock:
                 sock.close()
             del self._client

@@ -103,9 +103,12 @@ class Site(ExitStack):
         await_log(self.broker, "federation_connected", before + 1)
 
     def cut(self):
-        before = self.broker.log_text().count("federation_disconnected")
+        def failures():    # a link that has just timed out logs only its next attempt
+            return sum(map(self.broker.log_text().count, ("federation_disconnected", "federation_connect_failed")))
+
+        before = failures()
         self.gate.close()
-        await_log(self.broker, "federation_disconnected", before + 1)
+        eventually(lambda: failures() > before)
 
 
 def gap_counts(messages):
