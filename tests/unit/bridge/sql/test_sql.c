@@ -1,4 +1,6 @@
 /* The SQL of rules: what each statement makes of one message, as JSON. */
+#include <time.h>
+
 #include "bridge/sql/schema/schema.h"
 #include "bridge/sql/value_store.h"
 #include "broker/lib/base/qsbr.h"
@@ -395,7 +397,20 @@ static void test_the_dialects(void **state)
     buffer_fini(&out);
 }
 
-/* A list of digits takes the most memory for its size. */
+static bool is_cpu_clock_stopped;
+
+int __real_clock_gettime(clockid_t clock, struct timespec *out);
+int __wrap_clock_gettime(clockid_t clock, struct timespec *out);
+int __wrap_clock_gettime(clockid_t clock, struct timespec *out)
+{
+    if (clock != CLOCK_THREAD_CPUTIME_ID || !is_cpu_clock_stopped)
+        return __real_clock_gettime(clock, out);
+    *out = (struct timespec){ 0 };
+    return 0;
+}
+
+/* A list of digits takes the most memory for its size, so a second parse would exceed the limit. With sanitizers, even one
+ * can exceed the limit of CPU time. */
 static void test_one_parse_fits_and_serves_every_reader(void **state)
 {
     struct buffer text = { 0 }, out = { 0 };
@@ -405,10 +420,13 @@ static void test_one_parse_fits_and_serves_every_reader(void **state)
     for (int i = 1; i < 140000; i++)
         buffer_append_view(&text, VIEW(",1"));
     buffer_append_view(&text, VIEW("]}"));
+    is_cpu_clock_stopped = true;
     run("FOREACH payload AS p, payload.m AS i DO map_get('k', payload) + p.k + length(payload.m) AS v INCASE i = 0 "
         "FROM t",
         buffer_view(&text), &out);
-    assert_true(view_eq(buffer_view(&out), VIEW("{\"v\":140014}")));
+    is_cpu_clock_stopped = false;
+    buffer_append(&out, "", 1);
+    assert_string_equal(buffer_view(&out).p, "{\"v\":140014}");
     buffer_fini(&text);
     buffer_fini(&out);
 }
