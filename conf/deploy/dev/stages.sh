@@ -94,6 +94,25 @@ run_pytest() {
 
 # ---- stages of the tests; nothing compiles while tests run ----
 
+# The linters need only the CPU, and the process tests often wait for timers. So the linters run beside the other stages, at
+# idle priority. Their shell ends only in end_lint, so that their CPU time counts for that stage.
+begin_lint() {
+    coproc LINT {
+        trap - INT QUIT    # a background job ignores them
+        chrt --idle --pid 0 $BASHPID || true
+        run_ctest lint dev -L long -LE sim &>"$RESULTS/lint.log"
+        read -r
+        exit "$failed"
+    }
+    LINT_SHELL=$LINT_PID
+}
+
+end_lint() {
+    echo >&"${LINT[1]}"
+    wait "$LINT_SHELL" || failed=1
+    cat "$RESULTS/lint.log"
+}
+
 # test_suite USER PART: either may be empty. The C tests and the checks belong to the last part.
 test_suite() {
     local user=$1 part=$2

@@ -106,3 +106,14 @@ def test_the_jobs_of_the_workflow_together_run_all_of_ci(tmp_path):
     whole = steps()
     whole.remove("test")
     assert sorted(divided) == sorted([*whole, "test --part 1/3", "test --part 2/3", "test --part 3/3"])
+
+
+@pytest.mark.parametrize("status", (0, 1))
+def test_the_lint_runs_beside_other_stages_and_its_verdict_counts(tmp_path, status):
+    """The other stage reads a pipe that only the lint writes."""
+    os.mkfifo(tmp_path / "pipe")
+    (tmp_path / "ctest").write_text(f"#!/bin/sh\necho findings\necho running >pipe\nexit {status}\n")
+    (tmp_path / "ctest").chmod(0o755)
+    script = 'source "$1"; say() { :; }; PATH=$PWD:$PATH RESULTS=. failed=0; begin_lint; timeout 50 cat pipe; end_lint; echo "failed=$failed"'
+    output = subprocess.check_output(["bash", "-euc", script, "dev", ROOT / "conf/deploy/dev/stages.sh"], cwd=tmp_path, text=True, timeout=60)
+    assert output.split() == ["running", "findings", f"failed={status}"]
