@@ -1,6 +1,7 @@
 """Runs `mainspring ctl` against a test broker."""
 import contextlib
 import json
+import os
 import re
 import socket
 import subprocess
@@ -8,11 +9,15 @@ from support.waiting import eventually
 from support.nodes.broker import binary, ctl_socket
 
 QUERY = re.compile(r"broker (metrics|stats)|cluster (status|nodes|shards)|(alarms|clients|subscriptions|topics) (list|show)|retainer (info|topics)")
+# The search for leaks and the red zones of global variables are half the cost of a sanitized `ctl`. It only passes its words to the
+# node, so each process of a test run has these checks once for each command. `doctor` also works without a node, and always has them.
+FAST_START = {"ASAN_OPTIONS": "detect_leaks=0:report_globals=0"}
+_fully_checked = set()
 
 
-def run(*args, cwd=None, argv0=None):
+def run(*args, cwd=None, argv0=None, env=None):
     return subprocess.run([argv0 or binary(), *args], executable=binary(), capture_output=True, text=True,
-                          stdin=subprocess.DEVNULL, timeout=60, cwd=cwd)
+                          stdin=subprocess.DEVNULL, timeout=60, cwd=cwd, env=env)
 
 
 def answers(b):
@@ -34,7 +39,9 @@ def ask(b, *words):
                 return subprocess.CompletedProcess(words, 0, text.decode(), "")
     if QUERY.match(" ".join(map(str, words))):
         asked.add(words)
-    return run("ctl", "--data", b.data_dir, *words)
+    is_repeated = words[:2] in _fully_checked and "doctor" not in words
+    _fully_checked.add(words[:2])
+    return run("ctl", "--data", b.data_dir, *words, env=os.environ | FAST_START if is_repeated else None)
 
 
 def ctl(b, *words):
