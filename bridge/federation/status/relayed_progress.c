@@ -363,11 +363,21 @@ void fed_relayed_seal(struct fed_session *s)
 
 /* ---- time ---- */
 
+/* A time is converted only when it is new. A relay repeats that of an absent site, and its clock may have been set meanwhile. */
+static bool has_new_time(const struct fed_claim *claim, const struct fed_claim *before, unsigned site_lane)
+{
+    const struct fed_lane_times *times = &claim->lanes[site_lane], *old = &before->lanes[site_lane];
+
+    return times->until_ms != old->until_ms || times->proven_ms != old->proven_ms ||
+           claim->complete_until_ms != before->complete_until_ms;
+}
+
 static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned lane, const struct fed_report *report)
 {
     struct relay_lane *l = &r->lanes[lane];
     uint64_t           proven_ms = s->progress.lanes[lane].proven_ms;
     bool               has_new_claim = l->waiting.arrived_ms != 0 && l->waiting.arrived_ms <= proven_ms;
+    struct fed_claim   before = l->proven;
 
     if (has_new_claim) {
         l->proven = r->latest.arrived_ms <= proven_ms ? r->latest : l->waiting;
@@ -380,9 +390,9 @@ static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned
         (void)fed_progress_accept(s, lane, &pair->latest, &pair->until_ms);
         if (pair->earlier.time_ms == 0)
             pair->earlier = pair->latest;
-        if (has_new_claim)
-            pair->until_ms =
-                max_u64(fed_progress_unless_ahead(pair->until_ms), claimed_until_ms(r, report, &l->proven, site_lane));
+        pair->until_ms = fed_progress_unless_ahead(pair->until_ms);
+        if (has_new_time(&l->proven, &before, site_lane))
+            pair->until_ms = max_u64(pair->until_ms, claimed_until_ms(r, report, &l->proven, site_lane));
     }
 }
 
@@ -421,8 +431,9 @@ static void advance_complete_until(struct fed_session *s, struct fed_relayed *r,
     if (oldest->arrived_ms == r->advanced_ms || fed_standby_holds_site(report))
         return;
     r->advanced_ms = oldest->arrived_ms;
-    report->complete_until_ms =
-        max_u64(report->complete_until_ms, site_time_ms(r, report, oldest, oldest->complete_until_ms));
+    if (oldest->complete_until_ms != report->relayed.complete_until_ms)
+        report->complete_until_ms =
+            max_u64(report->complete_until_ms, site_time_ms(r, report, oldest, oldest->complete_until_ms));
     report->relayed.complete_until_ms = oldest->complete_until_ms;
     renew_reference(r, oldest);
     if (report->complete_until_ms > 0)

@@ -15,11 +15,10 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from support.faults.power_cut import preload
 from support.nodes.api import Api
-from support.nodes.broker import Broker, binary, shim
+from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
-from support.nodes.completeness import await_backlog_at
+from support.nodes.completeness import Clock, await_backlog_at
 from support.nodes.ctl import ok
 from support.nodes.data_path import rule
 from support.nodes.federation_peers import Site, accepting, await_log, client, linking
@@ -47,21 +46,6 @@ Sent = namedtuple("Sent", "site n before_ms after_ms")
 
 def now_ms():
     return time.time_ns() // 10**6
-
-
-class Clock:
-    """The time of day of some brokers."""
-
-    def __init__(self, path, *brokers):
-        self.path, self.ahead_ms = path, 0
-        path.write_bytes(bytes(8))
-        for broker in brokers:
-            broker.env.update(LD_PRELOAD=preload(shim("clock_step"), binary()), CLOCK_STEP_FILE=str(path))
-
-    def set(self, ahead_s):
-        with open(self.path, "r+b") as file:    # in place, because the brokers have mapped it
-            file.write((ahead_s * 10**9).to_bytes(8, "little", signed=True))
-        self.ahead_ms = ahead_s * 1000
 
 
 class World:

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from support.nodes.completeness import ACTION, Cloud, await_backlog_at
+from support.nodes.completeness import ACTION, Clock, Cloud, await_backlog_at
 from support.nodes.ctl import ok, refused
 from support.nodes.data_path import rule
 from support.nodes.federation_peers import HELLO, HandmadeSite, Site, accepting, await_log, client, frame, hello, number, retained
@@ -46,6 +46,10 @@ class Plant(Cloud):
     def counts(self, name):
         return [(record["site"], record["n"], *record.get("incomplete", ())) for record in self.records() if record["name"] == name]
 
+    def await_relayed_times(self):
+        for _ in range(4):    # heartbeats: the relay repeats the times, and then proves them
+            self.await_arrival("dmz")
+
     def begin_a_minute(self):
         self.skip(61 - self.now_ms() // 1000 % 60)
 
@@ -85,10 +89,6 @@ def test_a_gateway_that_is_cut_off_keeps_its_time_and_its_windows_and_delays_no_
 @pytest.mark.parametrize("is_last_time_known", [True, False])
 def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_falls_behind(is_last_time_known, tmp_path):
     """As when the relay's machine is paused. The gateway's last time reaches the cloud before or after the pause."""
-    def await_relayed_times():
-        for _ in range(4):    # heartbeats: the relay repeats the times, and then proves them
-            plant.await_arrival("dmz")
-
     with Plant(tmp_path, counting("count")) as plant:
         relay, gateway = plant.add("dmz"), plant.add(A)
         plant.begin_a_minute()
@@ -102,14 +102,43 @@ def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_falls_
         cut_ms = plant.now_ms()
         plant.publish(A, {})
         if is_last_time_known:
-            await_relayed_times()
+            plant.await_relayed_times()
         plant.skip(120, [plant.broker])
         if not is_last_time_known:
             relay.connect()
-        await_relayed_times()
+        plant.await_relayed_times()
         assert plant.counts("count") == [] and plant.rows()[A]["complete_until_ms"] < cut_ms
         for site in plant.sites.values():
             site.broker.advance_clock(120)
+        gateway.connect()
+        assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
+
+
+@pytest.mark.parametrize("lands_s", [-60, -2])
+def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_is_set_back(lands_s, tmp_path):
+    """The clock lands before the gateway's last time, and then passes it again. After the long step, the relay connects anew."""
+    with Plant(tmp_path, counting("count")) as plant:
+        relay = plant.add("dmz")
+        clock = Clock(tmp_path / "clock", relay.broker)
+        clock.set(600)    # the certificates are not valid before today's true time
+        relay.broker.restart()
+        gateway = plant.add(A)
+        plant.begin_a_minute()
+        plant.publish(A, {})
+        plant.await_arrival(A)
+        gateway.cut()
+        plant.publish(A, {})
+        plant.skip(120)
+        plant.await_relayed_times()
+        last_ms = federation_of(relay.broker)["sites"][0]["complete_until_ms"]
+        clock.set((last_ms - plant.now_ms()) // 1000 + lands_s)
+        plant.await_relayed_times()
+        if lands_s == -60:
+            relay.cut()
+            plant.skip(60)
+            relay.connect()
+            plant.await_relayed_times()
+        assert plant.counts("count") == []
         gateway.connect()
         assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
 

@@ -3,8 +3,9 @@ import json
 import time
 from contextlib import ExitStack
 
+from support.faults.power_cut import preload
 from support.nodes.api import Api
-from support.nodes.broker import Broker, advance_without_controls
+from support.nodes.broker import Broker, advance_without_controls, binary, shim
 from support.nodes.federation_peers import Site, accepting, client, send_all
 from support.nodes.plant_and_cloud import federation_of
 from support.servers.authority import Authority
@@ -20,6 +21,21 @@ def await_backlog_at(standby, site):
     """Waits until the standby has all that the site has acknowledged."""
     moment_ms = time.time() * 1000
     eventually(lambda: any(row["name"] == site and row["complete_until_ms"] > moment_ms for row in federation_of(standby)["sites"]), 60, pause=0.3)
+
+
+class Clock:
+    """The time of day of some brokers."""
+
+    def __init__(self, path, *brokers):
+        self.path, self.ahead_ms = path, 0
+        path.write_bytes(bytes(8))
+        for broker in brokers:
+            broker.env.update(LD_PRELOAD=preload(shim("clock_step"), binary()), CLOCK_STEP_FILE=str(path))
+
+    def set(self, ahead_s):
+        with open(self.path, "r+b") as file:    # in place, because the brokers have mapped it
+            file.write((ahead_s * 10**9).to_bytes(8, "little", signed=True))
+        self.ahead_ms = ahead_s * 1000
 
 
 class Cloud(ExitStack):
