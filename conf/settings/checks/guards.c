@@ -9,6 +9,7 @@
 #include "conf/settings/checks/unknown.h"
 #include "conf/settings/features/anonymous_access.h"
 #include "conf/settings/features/bundles.h"
+#include "conf/settings/hocon/edit.h"
 #include "conf/settings/types/type.h"
 
 enum { KEY_MAX = 500 };
@@ -57,23 +58,42 @@ static void find_managed_certs(struct conf *c, struct conf_arena *a, struct conf
         "files in certfile, keyfile and cacertfile, and remove the key");
 }
 
-/* Without a login, only ssl_options keep clients out, and an unknown key there may be the one that should. */
+static void guard_unknown_keys(struct conf *c, struct conf_arena *a, struct conf_report *r,
+                               const struct conf_listener *l, const struct conf_schema *s, const char *path,
+                               const struct conf_value *section)
+{
+    char key[2 * KEY_MAX];
+
+    for (uint32_t i = 0; conf_is_object(section) && i < section->count; i++) {
+        /* The former name counts only where ssl_options is not written, and is then the same value. */
+        bool is_hidden_tls_section =
+            strcmp(section->keys[i], "ssl") == 0 && section->items[i] != conf_value_at(section, "ssl_options");
+
+        (void)snprintf(key, sizeof(key), "%s.%s", path, section->keys[i]);
+        if (section->items[i]->type != CONF_V_NULL &&
+            (is_hidden_tls_section || conf_key_may_be_misspelt(s, section->keys[i], key)))
+            conf_guard_add(c, a, r, CONF_GUARD_TLS, &l->ssl_options, key,
+                           "this listener requires no login and no certificate, and has an unknown key, so it refuses "
+                           "every client; correct or remove the key (a stored one with `ctl conf remove`)");
+    }
+}
+
+/* Without a login, only ssl_options keep clients out, and an unknown key in or beside them may be the one that should. */
 static void find_unknown_tls_keys(struct conf *c, struct conf_arena *a, struct conf_report *r, const char *listener,
                                   const struct conf_listener *l)
 {
-    char prefix[KEY_MAX + 40];
+    const struct conf_value *of_type =
+        conf_value_get(conf_value_at(c->_tree, "listeners"), view_of(conf_listener_type_name(l->type)));
+    const struct conf_value  *written = conf_value_get(of_type, view_of(l->name));
+    const struct conf_schema *s = conf_schema_listener();
+    char                      path[KEY_MAX + 40];
 
     if (l->enable_authn != CONF_AUTHN_OFF || conf_listener_requires_certificate(l))
         return;
-    (void)snprintf(prefix, sizeof(prefix), "%s.ssl_options.", listener);
-    for (size_t i = 0, count = r->count; i < count; i++) {
-        const struct conf_issue *issue = &r->items[i];
-
-        if (view_starts_with(view_of(issue->key), view_of(prefix)) && conf_issue_is_new_key(issue, NULL, c->_tree))
-            conf_guard_add(c, a, r, CONF_GUARD_TLS, &l->ssl_options, issue->key,
-                           "this listener requires no login and no certificate, and has an unknown TLS key, so it "
-                           "refuses every client; correct or remove the key");
-    }
+    (void)snprintf(path, sizeof(path), "%s.ssl_options", listener);
+    guard_unknown_keys(c, a, r, l, s, listener, written);
+    guard_unknown_keys(c, a, r, l, conf_schema_find(s, VIEW("ssl_options"))->sub(), path,
+                       conf_value_at(written, "ssl_options"));
 }
 
 /* A plugin can do anything. Only its name tells whether it is about access. */

@@ -278,6 +278,15 @@ static bool is_key_of_emqx(const char *key)
     return dot && conf_key_is_listed(keys, dot + 1);
 }
 
+bool conf_key_may_be_misspelt(const struct conf_schema *s, const char *name, const char *key)
+{
+    for (size_t i = 0; i < s->count; i++) {
+        if (strcmp(s->rows[i].name, name) == 0)
+            return false;
+    }
+    return !find_renamed(view_of(key)) && !is_key_of_emqx(key);
+}
+
 bool conf_issue_is_new_key(const struct conf_issue *issue, const struct conf_value *before,
                            const struct conf_value *after)
 {
