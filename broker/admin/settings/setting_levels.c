@@ -137,7 +137,9 @@ static void report_loopback_logins(const struct conf *conf, struct conf_report *
     if (conf->profile == CONF_PROFILE_LEGACY || conf_key_is_set(conf, "authorization.no_match"))
         return;
     for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
-        bool has_logins = conf_anonymous_access(conf, l) == CONF_ADMITS_NOBODY || conf_listener_requires_certificate(l);
+        bool takes_certificates =
+            (l->type == CONF_SSL || l->type == CONF_WSS) && l->ssl_options.verify == CONF_VERIFY_PEER;
+        bool has_logins = conf_anonymous_access(conf, l) == CONF_ADMITS_NOBODY || takes_certificates;
 
         if (!l->enable || !has_logins || !conf_listener_is_on_loopback(l))
             continue;

@@ -22,9 +22,10 @@ def test_check_names_loopback_listeners_with_logins_until_the_upgrade_is_finishe
         return [word for line in lines if "needs an access rule" in line for word in line.split() if word.startswith("listeners.")]
 
     proxied = 'listeners.tcp.proxied { bind = "127.0.0.1:0", authentication = [{ mechanism = password_based, backend = built_in_database }] }\n'
-    with Broker(SECURE + proxied + KEEP_ROLLBACK) as b:
+    optional = "listeners.ssl.default { enable_authn = false, ssl_options { verify = verify_peer, fail_if_no_peer_cert = false } }\n"
+    with Broker(SECURE + proxied + optional + KEEP_ROLLBACK, listeners=("tcp", "ssl", "wss")) as b:
         held = b.conf_file.read_text()
-        assert named() == ["listeners.tcp.proxied:"]
+        assert sorted(named()) == ["listeners.ssl.default:", "listeners.tcp.proxied:"]
         b.write_conf(held + "\nauthorization.no_match = deny")
         assert named() == []
         b.write_conf(held.replace(KEEP_ROLLBACK, ""))
