@@ -206,21 +206,6 @@ static void advance_unreachable_standby(struct worker *w, struct fed_peer *p)
     fed_peer_publish_report(p, w);
 }
 
-/* Returns whether there was one. A relay passes on the times of the lanes too. */
-static bool withdraw_times_ahead(struct fed_report *report)
-{
-    bool has_withdrawn = is_ahead(report->complete_until_ms);
-
-    report->complete_until_ms = fed_progress_unless_ahead(report->complete_until_ms);
-    for (struct fed_lane_times *times = report->lanes; times < report->lanes + LANES; times++) {
-        if (is_ahead(times->proven_ms)) {
-            *times = (struct fed_lane_times){ 0, 0 };
-            has_withdrawn = true;
-        }
-    }
-    return has_withdrawn;
-}
-
 /* A time that lies in the future has to be withdrawn before the clock reaches it. A connection does that itself. */
 void fed_progress_tick(struct worker *w)
 {
@@ -233,9 +218,10 @@ void fed_progress_tick(struct worker *w)
         atomic_store(&site_exchange.has_sites, true);
         if (p->role == FED_LINK)
             advance_unreachable_standby(w, p);
-        if (!withdraw_times_ahead(&report) || atomic_load(p->via ? &p->via->worker : &p->worker) ||
+        if (!is_ahead(report.complete_until_ms) || atomic_load(p->via ? &p->via->worker : &p->worker) ||
             !tables_are_led_here(fed.broker->state->tables))
             continue;
+        report.complete_until_ms = 0;
         report.revision++;
         fed_peer_set_report(p, &report);
         fed_peer_publish_report(p, w);

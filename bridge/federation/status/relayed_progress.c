@@ -80,15 +80,17 @@ static uint64_t site_time_ms(const struct fed_relayed *r, const struct fed_repor
     return min_u64(time_ms, before_here_ms + (relay_ms - min_u64(relay_ms, before_there_ms)));
 }
 
-/* What goes beyond the heartbeats is the time of a message, and no clock of the relay has changed that. */
+/* What goes beyond the heartbeats is the time of a message, and no clock of the relay has changed that. The time of a heartbeat
+ * counts only if it has risen since the claim before: that of an absent site may be from before a step of the relay's clock. */
 static uint64_t claimed_until_ms(const struct fed_relayed *r, const struct fed_report *report,
-                                 const struct fed_claim *claim, unsigned site_lane)
+                                 const struct fed_claim *claim, const struct fed_claim *before, unsigned site_lane)
 {
     const struct fed_lane_times *times = &claim->lanes[site_lane];
+    bool has_risen = before->arrived_ms != 0 && times->proven_ms > before->lanes[site_lane].proven_ms;
 
     if (times->until_ms > times->proven_ms)
         return min_u64(times->until_ms, clock_unix_ms());
-    return site_time_ms(r, report, claim, max_u64(times->proven_ms, claim->complete_until_ms));
+    return has_risen ? site_time_ms(r, report, claim, times->proven_ms) : 0;
 }
 
 /* ---- sites ---- */
@@ -363,15 +365,6 @@ void fed_relayed_seal(struct fed_session *s)
 
 /* ---- time ---- */
 
-/* A time is converted only when it is new. A relay repeats that of an absent site, and its clock may have been set meanwhile. */
-static bool has_new_time(const struct fed_claim *claim, const struct fed_claim *before, unsigned site_lane)
-{
-    const struct fed_lane_times *times = &claim->lanes[site_lane], *old = &before->lanes[site_lane];
-
-    return times->until_ms != old->until_ms || times->proven_ms != old->proven_ms ||
-           claim->complete_until_ms != before->complete_until_ms;
-}
-
 static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned lane, const struct fed_report *report)
 {
     struct relay_lane *l = &r->lanes[lane];
@@ -390,16 +383,17 @@ static void accept_proofs(struct fed_session *s, struct fed_relayed *r, unsigned
         (void)fed_progress_accept(s, lane, &pair->latest, &pair->until_ms);
         if (pair->earlier.time_ms == 0)
             pair->earlier = pair->latest;
-        pair->until_ms = fed_progress_unless_ahead(pair->until_ms);
-        if (has_new_time(&l->proven, &before, site_lane))
-            pair->until_ms = max_u64(pair->until_ms, claimed_until_ms(r, report, &l->proven, site_lane));
+        if (has_new_claim)
+            pair->until_ms = max_u64(fed_progress_unless_ahead(pair->until_ms),
+                                     claimed_until_ms(r, report, &l->proven, &before, site_lane));
     }
 }
 
 /* Returns whether a time has changed. */
-static bool collect_lane_times(const struct fed_relayed *r, struct fed_lane_times times[LANES])
+static bool collect_lane_times(const struct fed_relayed *r, struct fed_report *report)
 {
-    bool has_changed = false;
+    struct fed_lane_times *times = report->lanes;
+    bool                   has_changed = false;
 
     for (unsigned site_lane = 0; site_lane < LANES; site_lane++) {
         uint64_t until_ms = UINT64_MAX;
@@ -408,6 +402,7 @@ static bool collect_lane_times(const struct fed_relayed *r, struct fed_lane_time
             if (l->site_lanes >> site_lane & 1)
                 until_ms = min_u64(until_ms, l->pairs[site_lane].until_ms);
         }
+        until_ms = max_u64(until_ms, report->complete_until_ms);
         has_changed |= until_ms != times[site_lane].until_ms;
         times[site_lane] = (struct fed_lane_times){ until_ms, until_ms };
     }
@@ -431,10 +426,12 @@ static void advance_complete_until(struct fed_session *s, struct fed_relayed *r,
     if (oldest->arrived_ms == r->advanced_ms || fed_standby_holds_site(report))
         return;
     r->advanced_ms = oldest->arrived_ms;
-    if (oldest->complete_until_ms != report->relayed.complete_until_ms)
+    /* A time that the relay repeats or withdraws proves nothing new, whatever its clock says by now. */
+    if (oldest->complete_until_ms != 0 && oldest->complete_until_ms != report->relayed.complete_until_ms) {
         report->complete_until_ms =
             max_u64(report->complete_until_ms, site_time_ms(r, report, oldest, oldest->complete_until_ms));
-    report->relayed.complete_until_ms = oldest->complete_until_ms;
+        report->relayed.complete_until_ms = oldest->complete_until_ms;
+    }
     renew_reference(r, oldest);
     if (report->complete_until_ms > 0)
         fed_progress_advance_feed(s->worker, &r->feed, report->complete_until_ms);
@@ -446,7 +443,8 @@ void fed_relayed_clock_went_back(struct fed_session *s)
     {
         struct fed_report report = fed_peer_report(r->site);
 
-        report.complete_until_ms = r->feed.until_ms = r->feed.announced = 0;
+        report.complete_until_ms = fed_progress_unless_ahead(report.complete_until_ms);
+        r->feed.until_ms = r->feed.announced = 0;
         r->feed.delivered_ms = min_u64(r->feed.delivered_ms, clock_unix_ms() + 1);
         fed_relayed_set_report(s, r, &report);
     }
@@ -464,7 +462,7 @@ void fed_relayed_run(struct fed_session *s)
         for (unsigned lane = 0; lane < LANES; lane++)
             accept_proofs(s, r, lane, &report);
         advance_complete_until(s, r, &report);
-        if (collect_lane_times(r, report.lanes))
+        if (collect_lane_times(r, &report))
             fed_progress_tell_times(s->worker, r->site, report.lanes);
         fed_relayed_set_report(s, r, &report);
     }

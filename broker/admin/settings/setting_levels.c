@@ -139,7 +139,7 @@ static void report_loopback_logins(const struct conf *conf, struct conf_report *
     for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
         bool takes_certificates =
             (l->type == CONF_SSL || l->type == CONF_WSS) && l->ssl_options.verify == CONF_VERIFY_PEER;
-        bool has_logins = conf_anonymous_access(conf, l) == CONF_ADMITS_NOBODY || takes_certificates;
+        bool has_logins = !conf_admits_anonymous(conf, l, true, takes_certificates);
 
         if (!l->enable || !has_logins || !conf_listener_is_on_loopback(l))
             continue;

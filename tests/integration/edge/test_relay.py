@@ -143,6 +143,26 @@ def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_is_set
         assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
 
 
+def test_an_absent_gateway_keeps_its_time_when_the_clouds_clock_goes_back_less_far(tmp_path):
+    plant = Plant(tmp_path)
+    clock = Clock(tmp_path / "clock", plant.broker)
+    clock.set(30)
+    plant.ahead_s += 30
+    with plant:
+        plant.add("dmz")
+        gateway = plant.add(A)
+        plant.await_arrival(A)
+        gateway.cut()
+        plant.skip(120)
+        plant.await_relayed_times()
+        last_ms = plant.rows()[A]["complete_until_ms"]
+        clock.set(0)
+        plant.ahead_s -= 30
+        eventually(lambda: plant.rows()["dmz"].get("complete_until_ms", 0) <= plant.now_ms(), pause=0.3)
+        plant.await_relayed_times()
+        assert plant.rows()[A].get("complete_until_ms") == last_ms
+
+
 def test_a_gateways_time_catches_up_although_the_relays_clock_stays_behind(tmp_path):
     with Plant(tmp_path) as plant:
         for name in ("dmz", A):
