@@ -88,8 +88,9 @@ def test_publishers_on_several_workers_keep_their_order_across_shards(filters, c
 
 
 def test_a_small_message_does_not_pass_large_ones_of_another_shard():
-    """The large ones take several entries of their shard's log, and one of them goes there in parts."""
-    sizes = [200_000] * 12 + [700_000] * 2
+    """The large ones take several entries of their shard's log, and one of them goes there in parts. Other subscriptions
+    may pass such a message while an earlier one is unacknowledged, so each round has only one."""
+    sizes = [200_000] * 13 + [700_000]
     with Broker() as b, come(b, LINES[:2]) as c, Client(b.port(), 4) as publisher:
         publisher.connect("firmware")
         for _ in range(3):
@@ -98,6 +99,7 @@ def test_a_small_message_does_not_pass_large_ones_of_another_shard():
                                  *(mqtt.publish(LINES[0], b"." * size, 1, n + 50) for n, size in enumerate(sizes[12:])),
                                  mqtt.publish(LINES[1], b"apply", 1, 100))
             assert [len(c.message().payload) for _ in range(16)] == [*sizes[:12], 5, *sizes[12:], 5]
+            b.barrier()
 
 
 def test_a_window_of_more_than_a_cursors_reach_keeps_the_order():
