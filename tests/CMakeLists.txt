@@ -256,8 +256,8 @@ if(EXISTS ${CMAKE_CURRENT_SOURCE_DIR}/check_layering.py)
     set_tests_properties(layering layering_can_fail readmes_can_fail references_can_fail PROPERTIES LABELS house TIMEOUT 600)
 endif()
 
-file(STRINGS ${CMAKE_SOURCE_DIR}/dev LAST_RELEASE REGEX "^LAST_RELEASE=")
-string(REGEX REPLACE "^LAST_RELEASE=([0-9a-f]+).*" "\\1" LAST_RELEASE "${LAST_RELEASE}")
+file(STRINGS ${CMAKE_SOURCE_DIR}/dev LAST_LINTED REGEX "^LAST_LINTED=")
+string(REGEX REPLACE "^LAST_LINTED=([0-9a-f]+).*" "\\1" LAST_LINTED "${LAST_LINTED}")
 
 # What gcc compiles clang compiles, too. Once is enough: in the preset that ./dev test runs first.
 if(MAINSPRING_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
@@ -265,7 +265,7 @@ if(MAINSPRING_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
     add_test(NAME clang_can_refuse COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/check_clang.py --self-test)
     add_test(NAME format COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/format.py)
     add_test(NAME lint COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/lint/lint.py --build ${CMAKE_BINARY_DIR}
-        --since ${LAST_RELEASE})
+        --since ${LAST_LINTED})
     add_test(NAME lint_can_fail
         COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/lint/lint.py --build ${CMAKE_BINARY_DIR} --self-test)
     set_tests_properties(clang_accepts clang_can_refuse format lint lint_can_fail PROPERTIES LABELS house TIMEOUT 3600)    # on idle time
