@@ -157,7 +157,8 @@ def test_overlapping_table_files_do_not_multiply_the_reads():
         assert cost_of("a/b/c/d/m99/cmd") < 1.3 * len(BLOCK)
 
 
-@pytest.mark.parametrize("expiring, topic_bytes, scans", [(20, 10, False), (20, 60_000, True), (40, 10, True)], ids=["few", "full-list", "many"])
+@pytest.mark.parametrize("expiring, topic_bytes, scans", [(20, 10, False), pytest.param(20, 60_000, True, marks=pytest.mark.slow), (40, 10, True)],
+                         ids=["few", "full-list", "many"])
 def test_expired_messages_go_without_a_scan_if_they_are_few(expiring, topic_bytes, scans):
     def count():
         return int(re.search(r"retained\.count *: *(\d+)", ok(b, "broker", "stats"))[1])

@@ -86,7 +86,7 @@ def test_a_gateway_that_is_cut_off_keeps_its_time_and_its_windows_and_delays_no_
         assert plant.counts("count")[2:] == [(A, 10), (A, 1)] and plant.counts("silence") == []
 
 
-@pytest.mark.parametrize("is_last_time_known", [True, False])
+@pytest.mark.parametrize("is_last_time_known", [pytest.param(True, marks=pytest.mark.slow), False])
 def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_falls_behind(is_last_time_known, tmp_path):
     """As when the relay's machine is paused. The gateway's last time reaches the cloud before or after the pause."""
     with Plant(tmp_path, counting("count")) as plant:
@@ -114,7 +114,7 @@ def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_falls_
         assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
 
 
-@pytest.mark.parametrize("lands_s", [-60, -2])
+@pytest.mark.parametrize("lands_s", [-60, pytest.param(-2, marks=pytest.mark.slow)])
 def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_is_set_back(lands_s, tmp_path):
     """The clock lands before the gateway's last time, and then passes it again. After the long step, the relay connects anew."""
     with Plant(tmp_path, counting("count")) as plant:
@@ -143,6 +143,7 @@ def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_is_set
         assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
 
 
+@pytest.mark.slow
 def test_an_absent_gateway_keeps_its_time_when_the_clouds_clock_goes_back_less_far(tmp_path):
     plant = Plant(tmp_path)
     clock = Clock(tmp_path / "clock", plant.broker)
@@ -173,6 +174,7 @@ def test_a_gateways_time_catches_up_although_the_relays_clock_stays_behind(tmp_p
         assert plant.rows()[A]["complete_until_ms"] <= plant.now_ms()
 
 
+@pytest.mark.slow
 def test_a_loss_on_either_hop_is_a_gap_and_marks_the_windows(tmp_path):
     def overflow(name):
         site = plant.sites[name]
@@ -199,6 +201,7 @@ def test_a_loss_on_either_hop_is_a_gap_and_marks_the_windows(tmp_path):
         assert [marks for _, _, *marks in plant.counts("count")] == [["site_dropped"]] * 2
 
 
+@pytest.mark.slow
 def test_a_repair_closes_the_gap_of_one_gateway(tmp_path):
     sql = 'SELECT payload.n AS n, 1 div payload.n AS checked FROM "plant/#"'
     with Plant(tmp_path, 'federation.repair.topic_filter = "plant/#"\n' + rule("r", sql, ACTION)) as plant:
@@ -260,6 +263,7 @@ def test_a_relay_speaks_only_within_its_grant(tmp_path):
         assert eventually(lambda: plant.counts("own")) == [("own", 1)]
 
 
+@pytest.mark.slow
 def test_gateways_stay_listed_through_a_restart_and_a_lost_disk_of_the_relay_until_they_are_retired(tmp_path):
     with Plant(tmp_path, counting("count")) as plant:
         dmz, gateway = plant.add("dmz"), plant.add(A)
