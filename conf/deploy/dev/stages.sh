@@ -160,11 +160,11 @@ test_quick() {
     end_results
 }
 
-# ./dev test quick runs QUICK_TESTS on the same build. The three extra workers are for the group federation-restore and the two
-# completeness ledgers, which wait for timers during most of the stage.
+# ./dev test quick runs QUICK_TESTS on the same build. The extra worker is for the group federation-restore, which waits for
+# timers during most of the stage.
 test_features() {
     run_pytest features build/release/mainspring tests/integration -m "feature and not bulk and not controls" \
-        -n $(($(nproc) * 3 + 3)) "${QUICK_TESTS[@]/#/--deselect=}"
+        -n $(($(nproc) * 3 + 1)) "${QUICK_TESTS[@]/#/--deselect=}"
 }
 
 test_release_conformance() {
