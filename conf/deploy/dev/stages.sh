@@ -161,10 +161,12 @@ test_quick() {
 }
 
 # ./dev test quick runs QUICK_TESTS on the same build. The extra worker is for the group federation-restore, which waits for
-# timers during most of the stage.
+# timers during most of the stage. The completeness ledger takes eight minutes, and runs here only with three nodes.
 test_features() {
+    local ledger=tests/integration/edge/test_completeness_ledger.py::test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_complete
+
     run_pytest features build/release/mainspring tests/integration -m "feature and not bulk and not controls" \
-        -n $(($(nproc) * 3 + 1)) "${QUICK_TESTS[@]/#/--deselect=}"
+        -n $(($(nproc) * 3 + 1)) "${QUICK_TESTS[@]/#/--deselect=}" "--deselect=${ledger}[1-1]"
 }
 
 test_release_conformance() {
