@@ -143,7 +143,6 @@ def test_the_windows_of_a_cut_off_gateway_stay_open_when_the_relays_clock_is_set
         assert reasons(plant.settle(A)) == [] and plant.counts("count") == [(A, 2)]
 
 
-@pytest.mark.slow
 def test_an_absent_gateway_keeps_its_time_when_the_clouds_clock_goes_back_less_far(tmp_path):
     plant = Plant(tmp_path)
     clock = Clock(tmp_path / "clock", plant.broker)
@@ -174,7 +173,6 @@ def test_a_gateways_time_catches_up_although_the_relays_clock_stays_behind(tmp_p
         assert plant.rows()[A]["complete_until_ms"] <= plant.now_ms()
 
 
-@pytest.mark.slow
 def test_a_loss_on_either_hop_is_a_gap_and_marks_the_windows(tmp_path):
     def overflow(name):
         site = plant.sites[name]
@@ -201,7 +199,6 @@ def test_a_loss_on_either_hop_is_a_gap_and_marks_the_windows(tmp_path):
         assert [marks for _, _, *marks in plant.counts("count")] == [["site_dropped"]] * 2
 
 
-@pytest.mark.slow
 def test_a_repair_closes_the_gap_of_one_gateway(tmp_path):
     sql = 'SELECT payload.n AS n, 1 div payload.n AS checked FROM "plant/#"'
     with Plant(tmp_path, 'federation.repair.topic_filter = "plant/#"\n' + rule("r", sql, ACTION)) as plant:
@@ -263,7 +260,6 @@ def test_a_relay_speaks_only_within_its_grant(tmp_path):
         assert eventually(lambda: plant.counts("own")) == [("own", 1)]
 
 
-@pytest.mark.slow
 def test_gateways_stay_listed_through_a_restart_and_a_lost_disk_of_the_relay_until_they_are_retired(tmp_path):
     with Plant(tmp_path, counting("count")) as plant:
         dmz, gateway = plant.add("dmz"), plant.add(A)
