@@ -29,7 +29,7 @@ static struct {
     struct job    job;
     struct admin *admin;
     atomic_bool   is_sampling;
-    uint64_t      due_ms; /* the API thread's */
+    uint64_t      period_ms; /* UTC, the start of the period in which the latest sample was due */
 
     pthread_mutex_t lock;
     struct series **all GUARDED_BY(lock);
@@ -182,7 +182,7 @@ static void keep_readings(json_t *readings)
     free((void *)history.all);
     history.all = kept;
     history.count = count;
-    history.times_ms[history.rounds++ % SAMPLES] = clock_unix_ms();
+    history.times_ms[history.rounds++ % SAMPLES] = history.period_ms;
     history.sampled_ms = now_ms;
     (void)pthread_mutex_unlock(&history.lock);
 }
@@ -198,17 +198,18 @@ static void take_sample(UNUSED struct job *job)
 
 struct job *part_history_due(struct admin *a)
 {
+    uint64_t     period_ms = clock_unix_ms() / SAMPLE_MS * SAMPLE_MS;
     struct conf *conf;
     bool         has_parts;
 
-    if (clock_monotonic_ms() < history.due_ms || atomic_load(&history.is_sampling))
+    if (period_ms == history.period_ms || atomic_load(&history.is_sampling))
         return NULL;
     conf = broker_conf(admin_broker(a));
     has_parts = conf->rule_engine.rules_count > 0 || conf->actions || conf->devices || conf->federation.links_count > 0;
     conf_unref(conf);
     if (!has_parts)
         return NULL;
-    history.due_ms = clock_monotonic_ms() + SAMPLE_MS - 500; /* the calls come each second, a little early or late */
+    history.period_ms = period_ms;
     history.admin = a;
     history.job.run = take_sample;
     atomic_store(&history.is_sampling, true);

@@ -3,6 +3,7 @@
  * part_history.h - the rate and the backlog of each rule, action, device and link during the last 15 minutes, for the dashboard's data path.
  *
  * The samples are in memory, under 1 KB for each configured part. A node that has none of these parts takes none.
+ * All nodes sample at the same multiples of ten seconds, so that each sample is added to exactly one of every other node.
  *
  * Threads    part_history_due: the API's thread. part_history_stop: main, after the handlers have ended. part_history_samples: any.
  */

@@ -166,9 +166,16 @@ def test_every_node_has_the_history_of_the_whole_data_path():
         def history(api, part, field):
             return [sample[field] for sample in api.get(f"/monitor/parts/{part}").json]
 
+        def rates_by_time():
+            """What the nodes report of the times that all have. A last sample may still lack the part of another node."""
+            reports = [{s["time_stamp"]: s["per_minute"] for s in api.get("/monitor/parts/rules/all").json[:-1]} for api in apis]
+            return [{report[time] for report in reports} for time in set.intersection(*map(set, reports))]
+
         await_replication(*nodes)
         eventually(lambda: all(history(api, "rules/all", "per_minute") for api in apis), PATIENCE)
         send(nodes[0], range(5))
         for api in apis:
             eventually(lambda api=api: history(api, "actions/http:a", "backlog")[-1] == 15 and any(history(api, "rules/all", "per_minute")), PATIENCE, pause=1)
             assert max(history(api, "actions/http:a", "backlog")) == 15
+        eventually(lambda: any(map(any, rates_by_time())), PATIENCE, pause=1)
+        assert all(len(rates) == 1 for rates in rates_by_time())
