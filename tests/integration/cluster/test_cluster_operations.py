@@ -198,7 +198,9 @@ def test_beside_a_large_store_only_a_long_absence_needs_a_snapshot():
         away.kill9()
         order(drained, "rebalance", "start", "--evacuation", "--wait-health-check", "0", until=r"started\n")
         eventually(lambda: leads_both_groups(writer))
-        send(writer, "large", large_messages, 400_000)
+        if large_messages:
+            send(writer, "large", large_messages, 400_000)
+            fill("large", 2_000, writer, drained)    # this checkpoint may have begun while the log still fitted; the next has not
         sent = fill("small", 2_000, writer, drained)
         order(drained, "rebalance", "stop", until=r"stopped\n|already disabled")
         cluster.start(away)
@@ -216,7 +218,7 @@ def test_beside_a_large_store_only_a_long_absence_needs_a_snapshot():
                 reader.connect(name, **DURABLE)
                 reader.subscribe(name, qos=1)
         send(nodes[0], "large", 220, 400_000)
-        fill("unread", 2_000, *nodes)    # the budget follows the size of the store, which grows with a checkpoint
+        fill("large", 2_000, *nodes)    # the budget follows the size of the store, which grows with a checkpoint
         nodes[0].advance_clock(1)
         assert not any(fetches_after_absence(node, 0) for node in nodes)
         assert fetches_after_absence(nodes[0], 130)
