@@ -58,23 +58,57 @@ static void find_managed_certs(struct conf *c, struct conf_arena *a, struct conf
         "files in certfile, keyfile and cacertfile, and remove the key");
 }
 
-static void guard_unknown_keys(struct conf *c, struct conf_arena *a, struct conf_report *r,
-                               const struct conf_listener *l, const struct conf_schema *s, const char *path,
+/* A TLS listener that requires no login and no certificate. */
+struct open_listener {
+    struct conf                *conf;
+    struct conf_arena          *arena;
+    struct conf_report         *report;
+    const char                 *key;
+    const struct conf_listener *listener;
+};
+
+static void guard_unknown_keys(const struct open_listener *o, const struct conf_schema *s, const char *path,
+                               const struct conf_value *section);
+
+static void guard_subsection(const struct open_listener *o, const struct conf_row *row, const char *path,
+                             struct conf_value *v)
+{
+    const struct conf_value *list = row->kind == CONF_KIND_LIST ? conf_value_as_array(o->arena, v) : NULL;
+    char                     element[KEY_MAX + 12];
+
+    if (row->kind == CONF_KIND_CHILD)
+        guard_unknown_keys(o, row->sub(), path, v);
+    for (uint32_t i = 0; list && list->type == CONF_V_ARRAY && i < list->count; i++) {
+        (void)snprintf(element, sizeof(element), "%s.%u", path, i + 1);
+        guard_unknown_keys(o, row->sub(), element, list->items[i]);
+    }
+}
+
+/* `path` leads from the listener to the section: "", ".ssl_options", and so on. */
+static void guard_unknown_keys(const struct open_listener *o, const struct conf_schema *s, const char *path,
                                const struct conf_value *section)
 {
-    char key[2 * KEY_MAX];
+    char below[KEY_MAX], key[2 * KEY_MAX];
 
     for (uint32_t i = 0; conf_is_object(section) && i < section->count; i++) {
+        const char            *name = section->keys[i];
+        const struct conf_row *row = conf_schema_find(s, view_of(name));
         /* The former name counts only where ssl_options is not written, and is then the same value. */
         bool is_hidden_tls_section =
-            strcmp(section->keys[i], "ssl") == 0 && section->items[i] != conf_value_at(section, "ssl_options");
+            strcmp(name, "ssl") == 0 && section->items[i] != conf_value_at(section, "ssl_options");
 
-        (void)snprintf(key, sizeof(key), "%s.%s", path, section->keys[i]);
-        if (section->items[i]->type != CONF_V_NULL &&
-            (is_hidden_tls_section || conf_key_may_be_misspelt(s, section->keys[i], key)))
-            conf_guard_add(c, a, r, CONF_GUARD_TLS, &l->ssl_options, key,
+        if (section->items[i]->type == CONF_V_NULL)
+            continue;
+        (void)snprintf(below, sizeof(below), "%s.%s", path, name);
+        (void)snprintf(key, sizeof(key), "listeners.*.*%s", below); /* the listener's own name may contain dots */
+        if (is_hidden_tls_section || conf_key_may_be_misspelt(s, name, key)) {
+            (void)snprintf(key, sizeof(key), "%s%s", o->key, below);
+            conf_guard_add(o->conf, o->arena, o->report, CONF_GUARD_TLS, &o->listener->ssl_options, key,
                            "this listener requires no login and no certificate, and has an unknown key, so it refuses "
                            "every client; correct or remove the key (a stored one with `ctl conf remove`)");
+        } else if (row && view_starts_with(view_of(below), VIEW(".ssl_options"))) {
+            guard_subsection(o, row, below, section->items[i]);
+        }
     }
 }
 
@@ -84,16 +118,10 @@ static void find_unknown_tls_keys(struct conf *c, struct conf_arena *a, struct c
 {
     const struct conf_value *of_type =
         conf_value_get(conf_value_at(c->_tree, "listeners"), view_of(conf_listener_type_name(l->type)));
-    const struct conf_value  *written = conf_value_get(of_type, view_of(l->name));
-    const struct conf_schema *s = conf_schema_listener();
-    char                      path[KEY_MAX + 40];
 
-    if (l->enable_authn != CONF_AUTHN_OFF || conf_listener_requires_certificate(l))
-        return;
-    (void)snprintf(path, sizeof(path), "%s.ssl_options", listener);
-    guard_unknown_keys(c, a, r, l, s, listener, written);
-    guard_unknown_keys(c, a, r, l, conf_schema_find(s, VIEW("ssl_options"))->sub(), path,
-                       conf_value_at(written, "ssl_options"));
+    if (l->enable_authn == CONF_AUTHN_OFF && !conf_listener_requires_certificate(l))
+        guard_unknown_keys(&(struct open_listener){ c, a, r, listener, l }, conf_schema_listener(), "",
+                           conf_value_get(of_type, view_of(l->name)));
 }
 
 /* A plugin can do anything. Only its name tells whether it is about access. */
