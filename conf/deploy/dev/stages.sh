@@ -160,13 +160,13 @@ test_quick() {
     end_results
 }
 
-# ./dev test quick runs QUICK_TESTS on the same build. The extra worker is for the group federation-restore, which waits for
-# timers during most of the stage. The completeness ledger takes eight minutes, and runs here only with three nodes.
+# ./dev test quick runs QUICK_TESTS on the same build. The three extra workers are for tests that wait for timers during most of
+# the stage, such as the group federation-restore. The completeness ledger takes eight minutes, and runs here only with three nodes.
 test_features() {
     local ledger=tests/integration/edge/test_completeness_ledger.py::test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_complete
 
     run_pytest features build/release/mainspring tests/integration -m "feature and not bulk and not controls" \
-        -n $(($(nproc) * 3 + 1)) "${QUICK_TESTS[@]/#/--deselect=}" "--deselect=${ledger}[1-1]"
+        -n $(($(nproc) * 3 + 3)) "${QUICK_TESTS[@]/#/--deselect=}" "--deselect=${ledger}[1-1]"
 }
 
 test_release_conformance() {
@@ -211,9 +211,8 @@ test_shipped() {
 }
 
 test_factory_slice() {
-    test_shipped factory-slice tests/long/factory_slice.py -k "not upgrade" -n 0
-    test_shipped line-slice tests/long/test_line_slice.py -n 0
-    test_shipped hardening tests/long/hardening.py -n 0
+    test_shipped factory-slice tests/long/factory_slice.py tests/long/test_line_slice.py tests/long/hardening.py \
+        -k "not upgrade" -n 2
     run_pytest static-slice build/edge/mainspring-edge tests/integration/operate/test_crash_report.py \
         tests/integration/durable/test_store_salvage.py
 }
@@ -238,7 +237,8 @@ test_last_release() {
 
     run_pytest upgrades build/release/mainspring tests/long/test_{release_fixtures,upgrade_stored_data,upgrade_losses,rolling_upgrade,feature_levels}.py \
         tests/long/test_slow_guides.py::test_upgrade_guide \
-        tests/long/test_fleet_releases.py::test_an_update_from_an_earlier_release_can_be_reverted_until_it_is_finished -n "$(nproc)"
+        tests/long/test_fleet_releases.py::test_an_update_from_an_earlier_release_can_be_reverted_until_it_is_finished \
+        -n $(($(nproc) * 2))
     run_released guides "$old"/tests/integration/*/test_*guide*.py
     run_released slow-guides "$old/tests/long/test_slow_guides.py" -k "not upgrade_guide" -n 3
 }
