@@ -20,8 +20,8 @@ struct conf_in_force *settings_in_force(const struct broker *b)
 {
     struct buffer text = { 0 };
 
-    shared_settings_text(b, &text);
-    if (known.conf != b->conf || known.next || !view_eq(buffer_view(&text), buffer_view(&known.text)))
+    if (shared_settings_text(b, &text) != ST_OK || known.conf != b->conf || known.next ||
+        !view_eq(buffer_view(&text), buffer_view(&known.text)))
         settings_in_force_forget();
     buffer_fini(&text);
     return &known;
@@ -38,9 +38,7 @@ enum status settings_put_in_force(struct admin *a, struct broker *b)
         st = admin_reload(a);
     broker_reload_set_routine(false);
     settings_in_force_forget();
-    if (st == ST_OK) {
+    if (st == ST_OK && shared_settings_text(b, &known.text) == ST_OK)
         known.conf = conf_ref(b->conf);
-        shared_settings_text(b, &known.text);
-    }
     return st;
 }

@@ -293,18 +293,21 @@ static void keep_unshared_file(struct view own)
 static void take_over(unsigned long long revision, struct view text)
 {
     struct buffer own = { 0 }, causes = { 0 };
+    enum status   read = shared_settings_text(shared.broker, &own);
 
     shared.is_taking = true;
-    shared_settings_text(shared.broker, &own);
-    if (view_eq(buffer_view(&own), text) && !shared.file_is_ahead) {
+    if (read == ST_OK && view_eq(buffer_view(&own), text) && !shared.file_is_ahead) {
         set_revision(revision);
+    } else if (read != ST_OK && revision == 1) { /* it would be replaced without a copy */
+        add_cause(&causes, "configs/cluster.hocon", status_text(read));
+        report_unusable(revision, true, buffer_view(&causes));
     } else if (take_text(text, &causes) == ST_OK) {
         if (revision == 1 && buffer_len(&own) > 0)
             keep_unshared_file(buffer_view(&own));
         set_revision(revision);
         log_info(NULL, "settings_taken_over revision=%llu", revision);
     } else {
-        bool guards_access = shared.file_is_ahead ||
+        bool guards_access = shared.file_is_ahead || read != ST_OK ||
                              conf_cluster_texts_differ(buffer_view(&own), text, access_keys, ARRAY_LEN(access_keys));
 
         report_unusable(revision, guards_access, buffer_view(&causes));
@@ -387,16 +390,14 @@ bool shared_settings_note(const struct broker *b, unsigned long long revision, s
 /* The file may have been changed, or removed, while the node was down. */
 static void tell_table(void)
 {
-    struct buffer own;
-    bool          same;
+    struct buffer own = { 0 };
+    bool          is_read = shared_settings_text(shared.broker, &own) == ST_OK, same;
 
-    buffer_init(&own);
-    shared_settings_text(shared.broker, &own);
     (void)pthread_mutex_lock(&shared.lock);
     shared.revision = shared.newest;
     same = view_eq(buffer_view(&own), buffer_view(&shared.text));
     (void)pthread_mutex_unlock(&shared.lock);
-    if (!same && commit(shared.broker->state->tables, shared.revision, buffer_view(&own), VIEW("")) == ST_OK)
+    if (is_read && !same && commit(shared.broker->state->tables, shared.revision, buffer_view(&own), VIEW("")) == ST_OK)
         set_revision(shared.revision + 1);
     buffer_fini(&own);
 }
@@ -432,6 +433,7 @@ void shared_settings_after_restore(struct broker *b)
 {
     unsigned long parts = 0;
     struct buffer text, own;
+    bool          same;
 
     if (!backup_settings_pending(b->data_dir))
         return;
@@ -439,9 +441,8 @@ void shared_settings_after_restore(struct broker *b)
     buffer_init(&own);
     tables_each(b->state->tables, TABLES_CONFIG, VIEW("revision\0"), NULL, read_part_count, &parts);
     gather(b->state->tables, parts, &text);
-    shared_settings_text(b, &own);
-    if (backup_settings_install(b->data_dir, buffer_view(&text)) == ST_OK &&
-        !view_eq(buffer_view(&own), buffer_view(&text))) {
+    same = shared_settings_text(b, &own) == ST_OK && view_eq(buffer_view(&own), buffer_view(&text));
+    if (backup_settings_install(b->data_dir, buffer_view(&text)) == ST_OK && !same) {
         log_info(NULL, "settings_restored bytes=%zu", buffer_len(&text));
         broker_restart();
     }
