@@ -1,7 +1,14 @@
 # Mainspring: one static library per folder and layer. What links to what here is the layering; tests/layering.txt says the
 # same of the includes. Sources are found by name, so a new file needs no line here.
-cmake_minimum_required(VERSION 3.25...4.4)    # Debian 12 has the first
+cmake_minimum_required(VERSION 4.4)
 project(mainspring VERSION 0.8.0 LANGUAGES C)
+
+# clang compiles the ARM files and the fuzzers.
+if(NOT (CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 16) AND
+   NOT (CMAKE_C_COMPILER_ID STREQUAL Clang AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 22))
+    message(FATAL_ERROR "${CMAKE_C_COMPILER} is ${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}; expected GCC 16 or clang 22. "
+        "docs/start/install.md says how to get them.")
+endif()
 
 option(MAINSPRING_JEMALLOC "Link jemalloc in place of the C library's malloc" OFF)
 option(MAINSPRING_COVERAGE "Count executed lines (gcc, gcov)" OFF)
@@ -13,7 +20,7 @@ option(MAINSPRING_TEST_CONTROLS "Barrier, clock advance and timeout scale for te
 set(MAINSPRING_SANITIZE "" CACHE STRING "Sanitizers, as after -fsanitize=, e.g. address,undefined")
 set(MAINSPRING_PROFILE "" CACHE STRING "Step of profile-guided optimisation, generate or use; use ./dev build pgo")
 
-set(CMAKE_C_STANDARD 17)
+set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)
 set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
@@ -49,11 +56,10 @@ target_compile_options(ms_flags INTERFACE
 if(MAINSPRING_WERROR OR NOT CMAKE_BUILD_TYPE STREQUAL Release)    # a newer compiler must not stop a user's build
     target_compile_options(ms_flags INTERFACE -Werror)
 endif()
-# From GCC 15 on, { 0 } clears only the first member of a union. protobuf-c's generated code needs all of it cleared.
-if(CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 15)
+if(CMAKE_C_COMPILER_ID STREQUAL GNU)
+    # Otherwise { 0 } clears only the first member of a union. protobuf-c's generated code needs all of it cleared.
     add_compile_options(-fzero-init-padding-bits=unions)
-endif()
-if(CMAKE_C_COMPILER_ID MATCHES Clang)
+else()
     target_compile_options(ms_flags INTERFACE -Wthread-safety)
 endif()
 target_link_options(ms_flags INTERFACE LINKER:--build-id LINKER:--as-needed)    # broker/lib/base/build_id.h
@@ -67,7 +73,7 @@ if(MAINSPRING_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)    
 endif()
 find_program(GOLD ld.gold)
 if(GOLD AND MAINSPRING_SANITIZE AND CMAKE_C_COMPILER_ID STREQUAL GNU)    # tests are many programs: it links them four times as fast
-    target_link_options(ms_flags INTERFACE -fuse-ld=gold)
+    set(CMAKE_LINKER_TYPE GOLD)
 endif()
 if(MAINSPRING_COVERAGE)
     target_compile_options(ms_flags INTERFACE --coverage -O0)

@@ -6,7 +6,6 @@ usage: check_clang.py BUILD_DIR [FILE...]    the flags are those of BUILD_DIR/co
 import json
 import os
 import shlex
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -14,14 +13,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 DROPPED = ("-c", "-g", "-g1", "-fsanitize", "-fno-sanitize", "-fzero-init-padding-bits", "-O", "--coverage")
-CLANG_CHECK = Path(shutil.which("clang-tidy")).resolve().with_name("clang-check")    # Debian installs it with clang-tidy
+CLANG_CHECK = "clang-check-22"    # Debian installs it with clang-tidy-22
 BATCH = 25    # files for each process: starting clang costs as much as checking a file
 
 
 def flags_of(entry):
     """The flags of an entry for clang's syntax check: no compiler, no input, no output, no code generation."""
     words = shlex.split(entry["command"])
-    while words and not words[0].endswith(("gcc", "cc", "clang")):
+    while words and not words[0].endswith(("gcc", "cc", "clang-22")):
         words.pop(0)
     kept = ["-Wthread-safety"]
     skip = False

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Layout of the C source: clang-format decides lines, indentation and braces; alignment inside a line is the author's.
 
-clang-format 14 knows neither tables nor comments put under each other, so two lines that differ only in the amount of
+clang-format does not align tables and comments as the authors do, so two lines that differ only in the amount of
 blank space after their indentation count as the same. What fits on one line may stay there.
 
     format.py [--write] [FILE...]        without files: all of them
@@ -37,7 +37,7 @@ def laid_out_together(paths):
         for path, copy in zip(paths, copies):
             copy.parent.mkdir()
             copy.write_bytes(path.read_bytes())
-        subprocess.run(["clang-format", f"--style=file:{ROOT / '.clang-format'}", "-i", *copies], check=True)
+        subprocess.run(["clang-format-22", f"--style=file:{ROOT / '.clang-format'}", "-i", *copies], check=True)
         return [laid_out(path.read_text().splitlines(), copy.read_text().splitlines()) for path, copy in zip(paths, copies)]
 
 

@@ -100,7 +100,7 @@ def commands(files, build, headers):
         return [str(path) for path in files if kind_of(path) in kinds]
 
     header_filter = "|".join(re.escape(str(header)) + "$" for header in headers) or "^$"
-    tidy = ["clang-tidy", "--quiet", "-p", str(database_for_clang(build)), f"--config-file={ROOT / '.clang-tidy'}", f"--header-filter={header_filter}",
+    tidy = ["clang-tidy-22", "--quiet", "-p", str(database_for_clang(build)), f"--config-file={ROOT / '.clang-tidy'}", f"--header-filter={header_filter}",
             "--checks=" + ",".join(f"-clang-analyzer-{package}.*" for package in FOREIGN_CHECKERS),
             *(f"--extra-arg={word}" for word in ("-Wno-unknown-warning-option", "-Xclang", "-analyzer-config", "-Xclang", "mode=shallow"))]
     typed = [name for name in of("python") if not name.startswith("tests/")]

@@ -5,7 +5,7 @@
  */
 #include "broker/lib/base/base.h"
 
-enum status {
+enum [[nodiscard]] status {
 #define STATUS(name, text, http, exit_code) ST_##name,
 #include "broker/lib/base/status.def"
 #undef STATUS
