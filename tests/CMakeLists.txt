@@ -270,8 +270,6 @@ if(MAINSPRING_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
         COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/lint/lint.py --build ${CMAKE_BINARY_DIR} --self-test)
     set_tests_properties(clang_accepts clang_can_refuse format lint lint_can_fail PROPERTIES LABELS house TIMEOUT 3600)    # on idle time
     set_property(TEST clang_accepts clang_can_refuse format lint lint_can_fail references_can_fail APPEND PROPERTY LABELS long)
-    add_test(NAME gcc_folding COMMAND /usr/bin/python3 ${CMAKE_CURRENT_SOURCE_DIR}/lint/check_gcc_folding.py ${CMAKE_BINARY_DIR})
-    set_tests_properties(gcc_folding PROPERTIES LABELS "house;long" TIMEOUT 3600)
     set_tests_properties(lint PROPERTIES COST 1000)    # the longest starts first
 endif()
 

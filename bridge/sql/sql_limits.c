@@ -83,7 +83,7 @@ static bool charge_value(struct eval *e, const struct value *v, unsigned depth, 
     for (size_t i = 0; i < v->count; i++) {
         size_t bytes = ITEM_BYTES;
 
-        if (is_map) /* with ?: in the sum, gcc 14.2 reads the key of a list's item too */
+        if (is_map)
             bytes += v->members[i].key.len;
         if (!charge_bytes(e, bytes, left_bytes) ||
             !charge_value(e, is_map ? &v->members[i].value : &v->items[i], depth + 1, left_bytes))
