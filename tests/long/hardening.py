@@ -8,7 +8,9 @@ import pytest
 
 from support.nodes.broker import binary
 
-CONTROL_FLOW_OPTIONS = {"X86-64": "-fcf-protection", "AArch64": "-mbranch-protection=standard"}
+OPTIONS_BY_MACHINE = {"X86-64": ("-fstack-clash-protection", "-fcf-protection"),
+                      "AArch64": ("-fstack-clash-protection", "-mbranch-protection=standard"),
+                      "ARM": ()}    # clang has neither for it
 
 
 def readelf(file, *options):
@@ -36,12 +38,16 @@ def test_the_program_is_position_independent_with_full_relro(program):
         assert re.search(r"Flags:.* NOW.* PIE", dynamic) and "TEXTREL" not in dynamic
 
 
+def test_the_program_needs_nothing_of_the_compiler_at_run_time(program):
+    assert not re.search(r"\((RPATH|RUNPATH)\)|libgcc_s|libstdc\+\+|libatomic", readelf(program, "--dynamic"))
+
+
 def test_the_code_was_compiled_with_the_hardening_options(program):
-    """gcc records its options in the debug information, which our code and open62541 have. Debian's archives have none."""
+    """The compiler records its options in the debug information, which our code and open62541 have. Debian's archives have none."""
     unstripped = f"{program}.debug" if program.name == "mainspring-edge" else program
-    command_lines = re.findall(r"GNU C\d+ .* -g1 .*", readelf(unstripped, "--string-dump=.debug_str"))
+    command_lines = re.findall(r"(?:GNU C\d+ 1[6-9]\.|clang version 2[2-9]\.).* -g(?:1|line-tables-only) .*", readelf(unstripped, "--string-dump=.debug_str"))
     assert command_lines
-    for option in ("-fstack-protector-strong", "-fstack-clash-protection", CONTROL_FLOW_OPTIONS.get(machine_of(program), "")):
+    for option in ("-fstack-protector-strong", "-ftrivial-auto-var-init=zero", *OPTIONS_BY_MACHINE[machine_of(program)]):
         assert [line for line in command_lines if option not in line] == [], option
 
 

@@ -11,6 +11,7 @@
 # Times pass through the interfaces of libevent and OpenSSL, so their archives must have the program's 64-bit time_t. On armhf,
 # Debian has that from release 13 on. So armhf takes all packages from Debian 13, the C and C++ runtime libraries too, whichever
 # release this machine runs, and only the compiler is this machine's.
+# GCC 16 compiles for amd64, and clang 22 for ARM. The C++ and compiler run-time libraries are always Debian's, like RocksDB.
 # With Debian 13's libraries, libwebsockets.a is built from source, with the loop inside, and raft comes from Debian 12.
 #
 # apt runs with a private state folder, so the script needs no root and changes nothing on the system.
@@ -72,12 +73,14 @@ unpack_foreign_packages() {
 }
 
 write_toolchain() {
-    local triplet=$1 runtime_headers="" runtime_libraries=""
+    local triplet=$1 runtime_headers="" runtime_libraries="" tool
 
     {
         if [ -n "$pinned_release" ]; then
-            runtime_headers=" -nostdinc -idirafter $("$triplet-gcc" -print-file-name=include)"
-            runtime_libraries=" -static -B$root/usr/lib/gcc/$triplet/$pinned_gcc -B$root/usr/lib/$triplet"
+            runtime_headers=" -nostdlibinc"
+            runtime_libraries=" -static --sysroot=$root --gcc-install-dir=$root/usr/lib/gcc/$triplet/$pinned_gcc"
+        elif [ "$arch" = amd64 ]; then
+            runtime_libraries=" -L$(dirname "$("$triplet-gcc" -print-libgcc-file-name)")"
         fi
         if [ -n "$is_debian_13" ]; then
             echo "set(CMAKE_C_STANDARD_LIBRARIES_INIT \"-lzstd -lz -latomic\")"    # for CMake's checks of OpenSSL
@@ -93,11 +96,15 @@ write_toolchain() {
             echo "set(ENV{PKG_CONFIG_LIBDIR} \"$root/usr/lib/$triplet/pkgconfig\")"
             echo "set(ENV{PKG_CONFIG_SYSROOT_DIR} \"$root\")"
         fi
-        echo "set(CMAKE_C_COMPILER $triplet-gcc)"
+        echo "set(CMAKE_C_COMPILER ${compiler[0]})"
+        if [ "$arch" != amd64 ]; then
+            echo "set(CMAKE_C_COMPILER_TARGET $triplet)"
+            for tool in ar ranlib strip; do echo "set(CMAKE_${tool^^} /usr/bin/$triplet-$tool CACHE FILEPATH \"\")"; done
+        fi
         echo "set(CMAKE_PREFIX_PATH \"$root/usr\")"
         echo "set(CMAKE_C_STANDARD_INCLUDE_DIRECTORIES \"$root/usr/include\" \"$root/usr/include/$triplet\")"
         echo "set(CMAKE_EXE_LINKER_FLAGS_INIT \"-L$root/usr/lib -L$root/usr/lib/$triplet$runtime_libraries\")"
-        echo "set(CMAKE_C_FLAGS_INIT \"-D_FILE_OFFSET_BITS=64 -D_TIME_BITS=64 -ffunction-sections -fdata-sections -isystem $root/usr/include -isystem $root/usr/include/$triplet$runtime_headers\")"
+        echo "set(CMAKE_C_FLAGS_INIT \"${compiler[*]:1} -D_FILE_OFFSET_BITS=64 -D_TIME_BITS=64 -ffunction-sections -fdata-sections -isystem $root/usr/include -isystem $root/usr/include/$triplet$runtime_headers\")"
     } >"$root/toolchain.cmake"
 }
 
@@ -132,7 +139,7 @@ compile_loop() {
         -D_FILE_OFFSET_BITS=64 -ffile-prefix-map=libwebsockets=. "${folders[@]}" -c libwebsockets/lib/event-libs/libuv/libuv.c -o loop.o
 }
 
-# With Debian's own compiler for this machine: its cross compilers, and a newer gcc on PATH, generate other code.
+# With Debian's own compiler for this machine: any other generates other code.
 loop_equals_installed_plugin() {
     local plugin starts
 
@@ -158,7 +165,7 @@ build_websockets_loop() {
     grep -qxF "libwebsockets-dev"$'\t'"$(dpkg-query -W -f '${Version}' libwebsockets-evlib-uv)" "$root/versions" ||
         { echo "libwebsockets: upgrade this machine's packages first" >&2; exit 1; }
     loop_equals_installed_plugin || { echo "libwebsockets: the loop built from source differs from Debian's plugin" >&2; exit 1; }
-    compile_loop "$triplet-gcc" -isystem "$root/usr/include" -isystem "$root/usr/include/$triplet"
+    compile_loop "${compiler[@]}" -isystem "$root/usr/include" -isystem "$root/usr/include/$triplet"
     "$triplet-ar" rcs "$root/usr/lib/libwebsockets-uv.a" loop.o
 }
 
@@ -169,7 +176,7 @@ build_newest() {
 
     version=$(source_versions "$name" | sed -n 1p)
     printf '%s\t%s\n' "$name" "$version" >>"$root/versions"
-    stamp="$version $(sha256sum <"$hardening")"
+    stamp="$version $(cat "$hardening" "$root/toolchain.cmake" | sha256sum)"
     [ "$(cat "$root/$name.version" 2>/dev/null)" != "$stamp" ] || return 0
     unpack_source "$name" "$version"
     rm -rf "$name-build"
@@ -197,11 +204,16 @@ build_curl() {
 
 pinned_release="" is_debian_13=yes    # the release whose libraries are linked
 case $arch in
-    amd64) triplet=x86_64-linux-gnu libraries=/usr/lib/$triplet ;;
-    arm64) triplet=aarch64-linux-gnu libraries=/usr/lib/$triplet ;;
-    armhf) triplet=arm-linux-gnueabihf libraries=/usr/lib/$triplet pinned_release=trixie pinned_gcc=14 ;;
+    amd64) triplet=x86_64-linux-gnu ;;
+    arm64) triplet=aarch64-linux-gnu ;;
+    armhf) triplet=arm-linux-gnueabihf pinned_release=trixie pinned_gcc=14 ;;
     *) echo "unknown architecture $arch: use amd64, arm64 or armhf" >&2; exit 2 ;;
 esac
+libraries=/usr/lib/$triplet
+compiler=(gcc)
+# tests/long/hardening.py reads the options from the debug information, where GCC records them by default.
+[ "$arch" = amd64 ] || compiler=(clang-22 "--target=$triplet" -grecord-command-line)
+[ "$arch" != armhf ] || compiler+=(-march=armv7-a -mfpu=vfpv3-d16 -mthumb)    # Debian's baseline; clang's default needs NEON
 
 if [ -n "$pinned_release" ]; then
     [ "$arch" != "$(dpkg --print-architecture)" ] || { echo "$arch is cross-compiled: build it on amd64 or arm64" >&2; exit 1; }
@@ -218,7 +230,7 @@ if [ "${3:-}" = --offered ]; then
 fi
 
 # Everything is prepared again when this recipe or one of the machine's packages has changed.
-state=$({ cat "$here/libraries.sh" "$hardening"; "$triplet-gcc" -dumpfullversion
+state=$({ cat "$here/libraries.sh" "$hardening"; "${compiler[0]}" --version
     dpkg-query -W "${DEV_PACKAGES[@]}" libcurl4-openssl-dev 2>/dev/null || true; } | sha256sum)
 [ "$(cat "$root/done" 2>/dev/null)" != "$state" ] || exit 0
 mkdir -p "$work"
@@ -232,7 +244,7 @@ else
     dpkg-query -W -f '${Package}\t${Version}\n' "${DEV_PACKAGES[@]}" >"$root/versions"
 fi
 mkdir -p "$root/usr/lib"
-rm -f "$root"/usr/lib/lib{rocksdb,zstd,lz4,crypt}.a "$root/../CMakeCache.txt"    # a build folder of 0.4.0 has trimmed copies
+rm -rf "$root"/../{CMakeCache.txt,CMakeFiles}    # CMake reads a toolchain file only once
 write_toolchain "$triplet"
 if [ -n "$is_debian_13" ]; then
     # On armhf, Debian 12's raft has a 32-bit time_t, but only its libuv backend, which is not linked, passes a time to another library.

@@ -6,11 +6,13 @@ set(CMAKE_C_FLAGS_RELEASE "-Os -g1 -DNDEBUG -fasynchronous-unwind-tables")
 file(GLOB hot_sources broker/lib/base/*.c broker/lib/mqtt/*.c broker/core/worker.c broker/core/protocol/*.c
     broker/core/routing/*.c broker/core/session/*.c broker/core/transport/transport*.c)
 set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -O2)
-# gcc sees less at -Os, and warns of code that the other builds have proved.
-target_compile_options(ms_flags INTERFACE -Wno-maybe-uninitialized -Wno-format-truncation)
+if(CMAKE_C_COMPILER_ID STREQUAL GNU)    # it sees less at -Os, and warns of code that the other builds have proved
+    target_compile_options(ms_flags INTERFACE -Wno-maybe-uninitialized -Wno-format-truncation)
+endif()
 # Where size_t and long have 32 bits, a conversion that no other build reports can change a stored value.
 if(CMAKE_SIZEOF_VOID_P EQUAL 4)
-    target_compile_options(ms_flags INTERFACE -Werror=conversion -Werror=overflow -Werror=shift-count-overflow -Werror=format)
+    target_compile_options(ms_flags INTERFACE -Werror=shorten-64-to-32 -Werror=constant-conversion -Werror=integer-overflow
+        -Werror=shift-count-overflow -Werror=format)
 endif()
 
 # The dashboard's files are stored compressed.
@@ -36,7 +38,7 @@ if(CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)    # plain relocations would take abo
     target_link_options(mainspring-edge PRIVATE -static-pie LINKER:-z,pack-relative-relocs)
 elseif(CMAKE_SYSTEM_PROCESSOR STREQUAL aarch64)
     target_link_options(mainspring-edge PRIVATE -static-pie)
-else()    # for armhf, Debian 12's gcc links a dynamic program when it is given -static-pie
+else()    # Debian's C library for armhf has no start-up code for -static-pie
     string(APPEND CMAKE_C_FLAGS_RELEASE " -fno-pie")
     target_link_options(mainspring-edge PRIVATE -static)
 endif()
