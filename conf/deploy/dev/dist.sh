@@ -10,6 +10,12 @@ write_sbom() {
     "$PYTHON" -B conf/deploy/sbom/sbom.py --version "$(dist_version)" "$@" >>"$DIST/pending-updates.txt"
 }
 
+# check_open62541 VERSION: build.sh falls back to an older version when Debian's mirrors no longer have the newest.
+check_open62541() {
+    dpkg --compare-versions "$1" ge "$LAST_OPEN62541" ||
+        die "a release needs open62541 $LAST_OPEN62541 or later, and this build has ${1:-none}. Add Debian's newest to conf/deploy/open62541/build.sh"
+}
+
 dist_broker() {
     local broker=build/release/mainspring tools=(build/release/mainspring-{bench,modbus,plantsim}) chart
     local offered=build/release/offered-packages
@@ -31,6 +37,7 @@ dist_static_file() {
     local arch=$1 folder=build/edge-$1
 
     [ "$arch" != "$(dpkg --print-architecture)" ] || folder=build/edge
+    check_open62541 "$(conf/deploy/open62541/build.sh --version "$folder/copyright.open62541")"
     cp "$folder/mainspring-edge" "$DIST/mainspring-edge-$arch"
     cp "$folder/mainspring-edge_$(dist_version)_$arch.deb" "$DIST"
     conf/deploy/edge/libraries.sh "$arch" "$folder/libraries" --offered >"$folder/offered-packages"

@@ -2,6 +2,7 @@
 #
 # build.sh [PROCESSOR [TOOLCHAIN]] - builds open62541, the library of the OPC UA driver, in build/open62541/PROCESSOR.
 # build.sh --installed             - succeeds if a suitable open62541 is installed.
+# build.sh --version [NOTICE]      - prints the version that this machine's builds link, or that a build's notice names.
 #
 # Debian 12 has no open62541, so the source comes from a later Debian release, through this machine's own Debian mirrors.
 # apt checks it against the checksum below. The script needs no root and changes nothing on the system. Every preset and the
@@ -69,10 +70,14 @@ if [ "${1:-}" = --installed ]; then
 fi
 
 script=$(realpath "${BASH_SOURCE[0]}")
+if [ "${1:-}" = --version ]; then
+    if [ $# = 1 ] && is_installed; then exec pkg-config --modversion open62541; fi
+    exec sed -nE '1s/.* open62541 ([0-9.]+), .*/\1/p' "${2:-${script%/*}/../../../build/open62541/$(uname -m)/copyright}"
+fi
 prefix=$(realpath -m "${script%/*}/../../../build/open62541/${1:-$(uname -m)}")
 work=$prefix/work
 hardening=${script%/*}/../hardening.cmake
-state=$(printf '%s\n' "${SOURCES[@]}" "${OPTIONS[@]}" "$(cat "$hardening")" | sha256sum)
+state=$(printf '%s\n' "${SOURCES[@]}" "${OPTIONS[@]}" "$(cat "$hardening")" "$(gcc -dumpfullversion)" | sha256sum)
 
 mkdir -p "$prefix"
 exec 9>"$prefix.lock"

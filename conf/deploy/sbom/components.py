@@ -16,7 +16,7 @@ class Component:
     name: str
     version: str
     inclusion: str    # static, embedded, dynamic or installed
-    is_pinned: bool = False    # downloaded by checksum, not taken from a Debian release
+    is_pinned: bool = False    # not taken from a Debian release
     copyright: Path | None = field(default=None, compare=False)
 
 
@@ -84,11 +84,18 @@ def prepared_component(file: Path, libraries: Path) -> Component | None:
     return None
 
 
+def compiler_component(file: Path) -> Component | None:
+    """Debian does not have the GCC that compiles the programs, so no package owns its start-up code and its libgcc."""
+    if file.parent != Path(output("gcc", "-print-libgcc-file-name").strip()).resolve().parent:
+        return None
+    return Component("gcc", output("gcc", "-dumpfullversion").strip(), "static", is_pinned=True, copyright=Path(__file__).with_name("copyright.gcc"))
+
+
 def static_components(build: Path, linker_map: str) -> set[Component]:
     """The map starts a line with ARCHIVE(MEMBER) for each member that was needed. Start-up code comes as single objects."""
     names = re.findall(r"^(/.*?\.a|\S+?\.a)\(", linker_map, re.MULTILINE) + re.findall(r"^LOAD (/.*\.o)$", linker_map, re.MULTILINE)
     files = {(build / name).resolve() for name in set(names) if not name.startswith("libms_")}
-    prepared = {file: component for file in files if (component := prepared_component(file, build / "libraries"))}
+    prepared = {file: component for file in files if (component := prepared_component(file, build / "libraries") or compiler_component(file))}
     return set(prepared.values()) | installed_components(files - prepared.keys(), "static")
 
 

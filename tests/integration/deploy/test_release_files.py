@@ -29,14 +29,14 @@ def read_sbom(artefact):
 
 
 def link(folder, function, *options):
-    run("/usr/bin/gcc", "-xc", "-c", "-", "-o", "main.o", input=f"void {function}(void); int main(void) {{ {function}(); }}", cwd=folder)
-    run("/usr/bin/gcc", "main.o", "-o", "program", "-Wl,--as-needed,-Map=program.map", *options, cwd=folder)
+    run("gcc", "-xc", "-c", "-", "-o", "main.o", input=f"void {function}(void); int main(void) {{ {function}(); }}", cwd=folder)
+    run("gcc", "main.o", "-o", "program", "-Wl,--as-needed,-Map=program.map", *options, cwd=folder)
     return folder / "program"
 
 
 def make_archive(path):
     path.parent.mkdir(parents=True, exist_ok=True)
-    run("/usr/bin/gcc", "-xc", "-c", "-", "-o", path.with_suffix(".o"), input="void sample(void) {}")
+    run("gcc", "-xc", "-c", "-", "-o", path.with_suffix(".o"), input="void sample(void) {}")
     run("ar", "rcs", path, path.with_suffix(".o"))
     return path
 
@@ -55,7 +55,9 @@ def test_only_the_libraries_that_the_linker_used_are_listed_with_their_licences(
     version = run("dpkg-query", "-W", "-f", "${source:Version}", "zlib1g-dev").stdout
     assert components["zlib"] == (version, inclusion)
     assert inclusion in components["glibc"] and "jansson" not in components
+    assert components["gcc"] == (run("gcc", "-dumpfullversion").stdout.strip(), "static")
     notices = (tmp_path / "program.notices.txt").read_text()
+    assert "Library Exception" in notices
     assert f"==== zlib {version} " in notices and "Mark Adler" in notices and "GNU LESSER GENERAL PUBLIC LICENSE" in notices
 
 
@@ -78,6 +80,17 @@ def test_a_cross_build_lists_the_unpacked_package_and_not_the_installed_one(tmp_
     write_sbom(program, "--notices", "--programs", program)
     assert read_sbom(program)["zlib"] == ("9-1", "static")
     assert "The unpacked notice" in (tmp_path / "program.notices.txt").read_text()
+
+
+@pytest.mark.parametrize("notice, error", [("open62541 1.4.18, unchanged", ""), ("open62541 1.10.0, unchanged", ""),
+                                           ("open62541 1.4.11.1, unchanged", "this build has 1.4.11.1"), (None, "this build has none")])
+def test_a_release_takes_no_older_open62541_than_the_last(tmp_path, notice, error):
+    if notice:
+        write(tmp_path / "notice", f"This program contains {notice}.\n")
+    script = """die() { echo "$*" >&2; exit 1; }; LAST_OPEN62541=1.4.18
+        source conf/deploy/dev/dist.sh; check_open62541 "$(conf/deploy/open62541/build.sh --version "$1")" """
+    done = run("bash", "-euc", script, "dev", tmp_path / "notice", cwd=ROOT, check=False)
+    assert done.returncode == bool(error) and error in done.stderr
 
 
 def tar_of(files):
