@@ -19,6 +19,9 @@ jobs:
         job: [1, 2, 3]
     runs-on: ubuntu-latest
     timeout-minutes: 90
+    env:
+      CCACHE_DIR: /var/cache/ccache
+      CCACHE_COMPILERCHECK: "%compiler% --version"    # each run installs the compiler anew
     container:
       image: debian:${{ matrix.debian }}
       options: --privileged --init --shm-size 1g    # the tests make network and mount namespaces
@@ -28,6 +31,17 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install GCC 16, CMake 4.4 and Node.js 26
+        run: conf/deploy/dev/install-tools.sh
+      - uses: actions/cache@v4
+        with:
+          path: /var/cache/ccache
+          key: ccache-${{ matrix.debian }}-${{ matrix.job }}-${{ github.sha }}
+          restore-keys: ccache-${{ matrix.debian }}-${{ matrix.job }}-
       - run: bash .ci/run ${{ matrix.job }}
 
   dist:
@@ -45,6 +59,12 @@ jobs:
       - name: Install git, because the programs print their commit
         run: apt-get update && apt-get install -y --no-install-recommends git ca-certificates && git config --global safe.directory "$PWD"
       - uses: actions/checkout@v4
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install GCC 16, CMake 4.4 and Node.js 26
+        run: conf/deploy/dev/install-tools.sh
       - run: ./dev dist
       - uses: actions/upload-artifact@v4
         with:

@@ -1,13 +1,20 @@
 # The broker's image, with the directories, ports, variables and command names of EMQX's image.
 #
-#   docker build -f conf/deploy/container/Dockerfile -t mainspring .
+#   docker build --platform linux/amd64 -f conf/deploy/container/Dockerfile -t mainspring .
 #
 # PACKAGES_FROM=prebuilt takes the packages from build/package instead of compiling them.
 # MAINSPRING_COMMIT=$(git rev-parse HEAD) gives --version its commit, because the build does not see .git.
 ARG BASE=debian:12-slim
+ARG MICROMAMBA=mambaorg/micromamba:2
 ARG PACKAGES_FROM=source
 
+FROM ${MICROMAMBA} AS micromamba
+
 FROM ${BASE} AS source
+COPY --from=micromamba /bin/micromamba /usr/local/bin/
+COPY conf/deploy/dev/install-tools.sh /tmp/
+RUN apt-get -qq update && DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends ca-certificates \
+    && /tmp/install-tools.sh
 WORKDIR /src
 COPY CHANGELOG.md CMakeLists.txt CMakePresets.json LICENSE dev ./
 COPY auth auth

@@ -31,7 +31,7 @@ configure_preset() {
 
     need_raft
     [ "$1" = minimal ] || need_open62541
-    state=$({ cat CMakePresets.json build/open62541/*/done; stat -c %Y /var/lib/dpkg/status; command -v gcc clang ccache; } \
+    state=$({ cat CMakePresets.json build/open62541/*/done; stat -c %Y /var/lib/dpkg/status; command -v gcc clang-22 ccache; } \
         2>/dev/null | sha256sum) || true
     if [ ${#STRICT[@]} != 0 ] && ! grep -qsx MAINSPRING_WERROR:BOOL=ON "build/$1/CMakeCache.txt"; then rm -f "$stamp"; fi
     [ "$(cat "$stamp" 2>/dev/null)" != "$state" ] || [ ! -e "build/$1/build.ninja" ] || return 0

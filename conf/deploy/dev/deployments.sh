@@ -7,7 +7,6 @@ test_deploy_edge() {
     [ "${*:-armhf}" = armhf ] || die "usage: ./dev test-deploy edge [armhf]"
     [ "$(id -u)" = 0 ] || die "test-deploy edge needs root, for chroot and a small tmpfs"
     need "${PACKAGES_TEST[@]}" "${PACKAGES_IMAGE[@]}" strace qemu-user-static systemd-container
-    need_node
     mqttjs_install
     verb_edge
     verb_edge --arch armhf
@@ -40,7 +39,7 @@ test_deploy_kube() {
     case " $* " in
         *" --context"*) ;;
         *)
-            need containerd runc containernetworking-plugins iptables conntrack iproute2 procps gcc libc6-dev
+            need containerd runc containernetworking-plugins iptables conntrack iproute2 procps libc6-dev
             verb_image ;;
     esac
     exec tests/kube/run "$@"

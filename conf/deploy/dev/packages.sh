@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034 # the other parts read these variables
 # Part of ./dev: what it installs, and how.
 
-PACKAGES_BUILD=(gcc libc6-dev make cmake ninja-build pkg-config ca-certificates openssl
+PACKAGES_BUILD=(binutils libc6-dev make ninja-build pkg-config ca-certificates openssl
     libevent-dev libssl-dev libwebsockets-dev libwebsockets-evlib-uv libuv1-dev libjansson-dev libpcre2-dev
     libjemalloc-dev libcurl4-openssl-dev librocksdb-dev zlib1g-dev
     libcrypt-dev libargon2-dev)
@@ -33,8 +33,8 @@ if ! grep -qsx VERSION_CODENAME=bookworm /etc/os-release; then PACKAGES_IMAGE+=(
 # Outgoing proxies, an independent Kafka client, and zstd for hyparquet.
 PACKAGES_AZURE=(tinyproxy-bin microsocks kcat zstd)
 PACKAGES_DEMO=(kcat zstd python3-pymodbus python3-serial python3-serial-asyncio)
-PACKAGES_CLANG=(clang libclang-rt-dev)
-PACKAGES_LINT=(clang clang-format clang-tidy python3 python3-pyflakes mypy shellcheck)
+PACKAGES_CLANG=(clang-22 libclang-rt-22-dev)
+PACKAGES_LINT=(clang-22 clang-format-22 clang-tidy-22 python3 python3-pyflakes mypy shellcheck)
 PACKAGES_COVERAGE=(gcovr)
 
 # For ./dev test quick. ccache must not be here: it changes the compiler's command line, so the broker would be compiled again.
@@ -49,7 +49,7 @@ declare -A PACKAGES_BY_PATTERN=(
     [oathtool]=oathtool
     [gnupg]="gpg gpg-agent"
     ['promtool|prometheus|alertmanager']="prometheus prometheus-alertmanager"
-    [clang]=clang
+    [clang]=clang-22
     ['grpc|protobuf']="python3-grpcio python3-protobuf"
     [postgres]=postgresql
     [mariadb]=mariadb-server
@@ -91,7 +91,7 @@ WITHOUT_BUILDING="The container image (docs/deploy/kubernetes.md) and the static
 name_missing_parts() {
     local name missing=()
 
-    for name in gcc cmake ninja pkg-config openssl; do
+    for name in ninja pkg-config openssl; do
         command -v $name >/dev/null || missing+=("$name")
     done
     for name in openssl libevent_core libwebsockets libuv jansson libpcre2-8 jemalloc libcurl rocksdb zlib libzstd expat \
@@ -122,11 +122,6 @@ need() {
         die "apt could not install: $WANTED. ./dev knows the packages of Debian 12 and 13. $WITHOUT_BUILDING"
 }
 
-# In a command of its own: on a machine with Node from elsewhere Debian's npm conflicts, and would take the rest with it.
-need_node() {
-    if ! command -v npm >/dev/null || ! command -v node >/dev/null; then need nodejs npm; fi
-}
-
 need_disk() {
     local free_mb
     free_mb=$(df -Pm . | awk 'NR == 2 { print $4 }')
@@ -138,7 +133,6 @@ STRICT=()    # options of CMake. Once tests have run in a checkout, warnings are
 need_for_tests() {
     STRICT=(-DMAINSPRING_WERROR=ON)
     need "${PACKAGES_BUILD[@]}" "${PACKAGES_TEST[@]}" "${PACKAGES_LINT[@]}" "${PACKAGES_EDGE[@]}"
-    need_node
     need_disk 2000
     mqttjs_install
     asyncua_install
@@ -151,23 +145,24 @@ mongodb_install() { conda_install mongodb 8.0.23; }
 # need_for_paths PATH...: only what these Python tests use.
 need_for_paths() {
     local files pattern names="" servers
+    local uses_js='mqtt\.?js|support/js|"js"|browser|\["node", ' uses_azure='node_host|"azure' uses_opcua=support.opcua
 
     STRICT=(-DMAINSPRING_WERROR=ON)
-    need "${PACKAGES_BUILD[@]}" "${PACKAGES_PYTEST[@]}"
-    need_disk 2000
+    need python3
     mapfile -t files < <("$PYTHON" -B tests/imported_files.py "${@%%::*}")
     [ ${#files[@]} != 0 ] || die "cannot read the imports of $*"
+    if grep -qE "$uses_js|$uses_azure|$uses_opcua|node-red" "${files[@]}"; then need_tools node; fi
+    need "${PACKAGES_BUILD[@]}" "${PACKAGES_PYTEST[@]}"
+    need_disk 2000
     for pattern in "${!PACKAGES_BY_PATTERN[@]}"; do
         if grep -qiE "$pattern" "${files[@]}"; then names+=" ${PACKAGES_BY_PATTERN[$pattern]}"; fi
     done
     read -ra servers <<<"$names"
     [ ${#servers[@]} = 0 ] || need "${servers[@]}"
-    if grep -qE 'mqtt\.?js|support/js|"js"|browser|\["node", ' "${files[@]}"; then
-        need_node
-        npm_install tests/support/js MQTT.js
-    fi
-    if grep -qE 'node_host|"azure' "${files[@]}"; then need_for_azure; fi
-    if grep -q 'support.opcua' "${files[@]}"; then need_for_opcua; fi
+    if grep -qE "$uses_js" "${files[@]}"; then npm_install tests/support/js MQTT.js; fi
+    if grep -qE "$uses_azure" "${files[@]}"; then need_for_azure; fi
+    if grep -qE "$uses_opcua" "${files[@]}"; then need_for_opcua; fi
+    if grep -q node-red "${files[@]}"; then npm_install tests/support/node-red Node-RED; fi
     if grep -q snap7 "${files[@]}"; then snap7_install; fi
     if grep -q asyncua "${files[@]}"; then asyncua_install; fi
     if grep -q build/mongodb "${files[@]}"; then mongodb_install; fi
@@ -175,7 +170,6 @@ need_for_paths() {
 
 need_for_azure() {
     need "${PACKAGES_AZURE[@]}"
-    need_node
     npm_install tests/support/azure "Azurite and the Azure SDKs"
 }
 
@@ -185,7 +179,7 @@ npm_install() {
     [ -f "$folder/package-lock.json" ] || return 0
     [ "$folder/node_modules/.package-lock.json" -nt "$folder/package-lock.json" ] && return 0
     say "installing $title: up to $(grep -c '"node_modules/' "$folder/package-lock.json") npm packages in $folder"
-    # A node that is not Debian's brings its own authorities and does not know the system's.
+    # Node.js brings its own authorities and does not know the system's.
     NODE_EXTRA_CA_CERTS="${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}" npm ci \
         --prefix "$folder" --no-audit --no-fund --loglevel=error --ignore-scripts </dev/null ||
         { failed=1; echo "dev: $title could not be installed; the run fails" >&2; }
@@ -193,6 +187,7 @@ npm_install() {
 
 mqttjs_install() {
     npm_install tests/support/js MQTT.js
+    npm_install tests/support/node-red Node-RED
     npm_install tests/support/azure "Azurite and the Azure SDKs"
     need_for_opcua
     snap7_install
@@ -204,7 +199,6 @@ snap7_install() {
 }
 
 need_for_opcua() {
-    need_node
     npm_install tests/support/opcua node-opcua
 }
 

@@ -49,7 +49,7 @@ begin_as_user() {
     "${own_network[@]}" true 2>/dev/null || own_network=()
     AS_USER=("${own_network[@]}" setpriv --reuid "$1" --regid "$(id -g "$1")" --clear-groups
         env -u TMPDIR -u XDG_RUNTIME_DIR -u XDG_CACHE_HOME -u XDG_CONFIG_HOME "HOME=$USER_HOME" "USER=$1" "LOGNAME=$1"
-        "PATH=/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin:$(dirname "$(command -v node)")")
+        "PATH=$(command -v gcc cmake node | xargs dirname | tr '\n' :)/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin")
     "${AS_USER[@]}" test -r "$PWD/dev" || die "the user $1 cannot read $PWD"
     "${AS_USER[@]}" git config --global safe.directory "$PWD"
     export MAINSPRING_ROOT_TESTS=$PWD/$RESULTS/root-tests.txt

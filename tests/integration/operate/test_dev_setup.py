@@ -111,19 +111,47 @@ def test_a_failed_base_of_the_image_says_why(machine):
     assert (result.returncode, result.stderr) == (1, "E: No space\n")
 
 
+CURRENT_TOOLS = {"gcc": "16.2.0", "cmake": "cmake version 4.10.1", "node": "v26.0.0"}
+
+
+@pytest.mark.parametrize("command, changed, faults", [
+    ("run", {"gcc": "12.2.0", "cmake": "cmake version 3.25.1"}, ["GCC 16 or later (found on PATH: 12.2.0)", "CMake 4.4 or later (found on PATH: 3.25.1)"]),
+    ("package", {"cmake": "cmake version 4.3.9"}, ["CMake 4.4 or later (found on PATH: 4.3.9)"]),
+    ("test", {"gcc": None, "node": "v18.19.0"}, ["GCC 16 or later (found on PATH: none)", "Node.js 26 or later (found on PATH: 18.19.0)"]),
+    ("test --user nobody --part 1/3", {"node": None}, ["Node.js 26 or later (found on PATH: none)"]),
+    ("demo", {"node": None}, ["Node.js 26 or later (found on PATH: none)"]),
+    ("demo", {}, []), ("run", {"node": None}, []), ("test quick", {"node": None}, []), ("test tests/conformance -k will", {"node": None}, []),
+    ("fmt", dict.fromkeys(CURRENT_TOOLS), []),
+])
+def test_a_missing_or_old_tool_stops_dev_before_it_installs_anything(tmp_path, command, changed, faults):
+    """The first look at the installed packages, or at the user, ends the run."""
+    scripts = {tool: f"echo {version}" if version else "exit 127" for tool, version in (CURRENT_TOOLS | changed).items()}
+    scripts |= dict.fromkeys(("dpkg-query", "id"), "echo went on >&2; kill -KILL 0")
+    for name, script in scripts.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
+    done = subprocess.run([ROOT / "dev", *command.split()], env={"PATH": f"{tmp_path}:/usr/bin:/bin", "HOME": tmp_path},
+                          capture_output=True, text=True, timeout=60, start_new_session=True)
+    if faults:
+        assert done.returncode == 1 and "install-tools.sh" in done.stderr
+        assert [line.strip() for line in done.stderr.splitlines() if "or later" in line] == faults
+    else:
+        assert done.stderr == "went on\n"
+
+
 def installed_for(*paths):
     script = """PYTHON=/usr/bin/python3; source conf/deploy/dev/packages.sh
-        for f in need need_disk need_node npm_install snap7_install conda_install; do eval "$f() { echo \\"\\$@\\"; }"; done
+        for f in need need_disk need_tools npm_install snap7_install conda_install; do eval "$f() { echo \\"\\$@\\"; }"; done
         need_for_paths "$@" """
     return set(subprocess.check_output(["bash", "-ec", script, "dev", *paths], cwd=ROOT, text=True, timeout=120).split())
 
 
 def test_a_path_installs_only_the_servers_that_it_uses():
-    large = {"chromium", "postgresql", "mariadb-server", "rabbitmq-server", "tshark", "clang", "tests/support/azure", "tests/support/opcua"}
+    large = {"chromium", "postgresql", "mariadb-server", "rabbitmq-server", "tshark", "clang-22", "node", "tests/support/azure", "tests/support/opcua"}
     assert installed_for("tests/conformance", "tests/integration/durable/test_store_salvage.py") & large == set()
     assert "postgresql" in installed_for("tests/integration/operate/test_guides.py::test_postgresql_and_http_guide")
     assert "tests/support/opcua" in installed_for("tests/integration/edge/test_opcua.py")
-    assert {"chromium", "tests/support/js"} <= installed_for("tests/integration/operate/test_dashboard_forms.py")
+    assert {"chromium", "node", "tests/support/js"} <= installed_for("tests/integration/operate/test_dashboard_forms.py")
 
 
 def test_the_quick_tests_import_no_library_that_only_the_whole_suite_installs():
