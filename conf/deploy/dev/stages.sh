@@ -161,7 +161,7 @@ test_quick() {
 }
 
 # ./dev test quick runs QUICK_TESTS on the same build. The three extra workers are for tests that wait for timers during most of
-# the stage, such as the group federation-restore. The completeness ledger takes eight minutes, and runs here only with three nodes.
+# the stage, such as the group federation-restore. The completeness ledger runs here only with three nodes.
 test_features() {
     local ledger=tests/integration/edge/test_completeness_ledger.py::test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_complete
 

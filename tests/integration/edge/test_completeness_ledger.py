@@ -490,9 +490,10 @@ def spans_after_a_closed_gap(period):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("node_count", (1, 3))
+# The operations mostly wait, so those with three nodes, which CI runs, are dealt to two cases that run at once.
+@pytest.mark.parametrize("node_count, share", [(1, slice(None)), (3, slice(0, None, 2)), (3, slice(1, None, 2))], ids=["1", "3-even", "3-odd"])
 @pytest.mark.parametrize("seed", SEEDS)
-def test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_complete(tmp_path, node_count, seed):
+def test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_complete(tmp_path, node_count, share, seed):
     dice = random.Random(f"{seed} {node_count}")
     with ExitStack() as stack:
         w = World(stack, tmp_path, node_count, dice)
@@ -500,7 +501,7 @@ def test_no_answer_hides_a_missing_message_and_what_is_undisturbed_becomes_compl
         before = w.settle()
         assert before == {source: (0, []) for source in SOURCES}
         chosen = [each for each in OPERATIONS if os.environ.get("COMPLETENESS_ONLY", "") in each[0].__name__]
-        for run, disturbs, reason, victims in dice.sample(chosen, len(chosen)):
+        for run, disturbs, reason, victims in dice.sample(chosen, len(chosen))[share]:
             w.victim = dice.choice(victims)
             disturbed = {"": set(), "a": {w.victim}, "as": {w.victim, STANDBY}, "ad": {w.victim, DMZ}, "ab": set(before)}[disturbs]
             print(now_ms(), run.__name__, w.victim)
