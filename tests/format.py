@@ -2,7 +2,8 @@
 """Layout of the C source: clang-format decides lines, indentation and braces; alignment inside a line is the author's.
 
 clang-format does not align tables and comments as the authors do, so two lines that differ only in the amount of
-blank space after their indentation count as the same. What fits on one line may stay there.
+blank space after their indentation count as the same. What fits on one line may stay there. Lines that OLD_LAYOUT has
+may stay too, because clang-format 14 laid them out.
 
     format.py [--write] [FILE...]        without files: all of them
 """
@@ -16,6 +17,7 @@ from concurrent.futures import ProcessPoolExecutor
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 FOLDERS = ("broker", "conf", "storage", "auth", "cluster", "bridge", "loadtest", "tests")
+OLD_LAYOUT = "2ccc243a5"
 
 
 def essence(line):
@@ -30,6 +32,11 @@ def is_one_liner(have, want):
             and re.sub(r"[\s\\]", "", "".join(have)) == re.sub(r"[\s\\]", "", "".join(want)))
 
 
+def old_text(path):
+    """Empty for a file that OLD_LAYOUT does not have."""
+    return subprocess.run(["git", "show", f"{OLD_LAYOUT}:./{path.name}"], cwd=path.parent, capture_output=True, text=True).stdout
+
+
 def laid_out_together(paths):
     """laid_out() of each file. One clang-format rewrites copies of them all, because its start costs more than a file."""
     with tempfile.TemporaryDirectory() as folder:
@@ -38,17 +45,19 @@ def laid_out_together(paths):
             copy.parent.mkdir()
             copy.write_bytes(path.read_bytes())
         subprocess.run(["clang-format-22", f"--style=file:{ROOT / '.clang-format'}", "-i", *copies], check=True)
-        return [laid_out(path.read_text().splitlines(), copy.read_text().splitlines()) for path, copy in zip(paths, copies)]
+        return [laid_out(path, copy.read_text().splitlines()) for path, copy in zip(paths, copies)]
 
 
-def laid_out(have, want):
+def laid_out(path, want):
     """(what the file is, what it should be), both as lists of lines; `want` is clang-format's output."""
+    have = path.read_text().splitlines()
     if list(map(essence, have)) == list(map(essence, want)):
         return have, [l.rstrip() for l in have]
-    result = []
+    result, old = [], old_text(path)
     matcher = difflib.SequenceMatcher(None, [essence(l) for l in have], [essence(l) for l in want], autojunk=False)
     for op, h1, h2, w1, w2 in matcher.get_opcodes():
-        keep = op == "equal" or (op == "replace" and is_one_liner(have[h1:h2], want[w1:w2]))
+        with_neighbours = "\n".join(have[max(h1 - 1, 0):h2 + 1])
+        keep = op == "equal" or with_neighbours in old or (op == "replace" and is_one_liner(have[h1:h2], want[w1:w2]))
         result += [l.rstrip() for l in have[h1:h2]] if keep else want[w1:w2]
     return have, result
 
