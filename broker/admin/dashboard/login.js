@@ -77,7 +77,7 @@ async function withPassword(who) {
     try {
         enter(who.username, await api("POST", "/login", who));
     } catch (error) {
-        if (error.code === "BAD_USERNAME_OR_PWD") throw new Error("The user name or the password is wrong.");
+        if (error.code === "BAD_USERNAME_OR_PWD") throw new Error("The user name or the password is wrong.", { cause: error });
         if (error.code !== "BAD_MFA_TOKEN") throw error;
         askForCode(who.username, error.reasons.secret, send);
     }

@@ -15,7 +15,6 @@ function say(number, line) {
 
 function fullUrl(c) {
     const path = c.transport.startsWith('ws') ? '/mqtt' : ''
-    // By number: Node 18 tries only the first address of localhost, and that may be ::1.
     return `${SCHEMES[c.transport]}://127.0.0.1:${c.port}${path}`
 }
 

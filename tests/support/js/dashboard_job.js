@@ -341,7 +341,7 @@ run(async () => {
     try {
       await step()
     } catch (error) {
-      throw new Error(`${step.name}: ${error.message}\n${JSON.stringify(seen)}\n${await page.locator('main').innerText()}`)
+      throw new Error(`${step.name}: ${error.message}\n${JSON.stringify(seen)}\n${await page.locator('main').innerText()}`, { cause: error })
     }
   }
   await opened.browser.close()

@@ -3,7 +3,6 @@
 // A variable is named by its path, such as Line.Speed, and has the address ns=3;s="Line"."Speed". It reports every change, whatever
 // the sampling interval, so that a test knows which values a client must get.
 'use strict';
-globalThis.crypto ??= require('crypto').webcrypto;    // Node 18
 const fs = require('fs');
 const path = require('path');
 const ua = require('node-opcua');
