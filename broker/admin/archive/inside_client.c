@@ -298,6 +298,12 @@ void inside_client_leave(struct inside_client *c)
     disconnect(c, VIEW("\xe0\0"));
 }
 
+/* The listener asks for no login, so only the owner of an existing session causes this code, in MQTT 5 or MQTT 3. */
+static bool is_other_owner(int code)
+{
+    return code == RC_NOT_AUTHORIZED || code == reason_v3_connack(RC_NOT_AUTHORIZED);
+}
+
 static enum status connect_as(struct inside_client *c, const struct inside_session *s, bool *present)
 {
     int  code = -1;
@@ -310,8 +316,10 @@ static enum status connect_as(struct inside_client *c, const struct inside_sessi
     answered = send_connect(c->fd, s) && read_connack(c->fd, present, &code);
     if (answered && code == 0)
         return ST_OK;
-    log_error(NULL, "inside_client_refused clientid=\"%.*s\" code=%d", VIEW_ARG(s->client_id), code);
     inside_client_leave(c);
+    if (answered && is_other_owner(code))
+        return ST_EXISTS;
+    log_error(NULL, "inside_client_refused clientid=\"%.*s\" code=%d", VIEW_ARG(s->client_id), code);
     return answered ? ST_DENIED : ST_AGAIN;
 }
 

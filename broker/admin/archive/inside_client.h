@@ -32,7 +32,8 @@ MUST_USE enum status inside_client_check_new(struct inside_client *c, struct vie
 /* Connects. Until inside_client_leave() the session is attached and may be given what it needs. ST_EXISTS: there was one
  * of that client id, which was left alone. ST_AGAIN, ST_IO, ST_DENIED: there is none; logged. */
 MUST_USE enum status inside_client_make(struct inside_client *c, const struct inside_session *s);
-/* Connects with a will and leaves it pending. The session is one that inside_client_make() made, or has no expiry. */
+/* Connects with a will and leaves it pending. The session is one that inside_client_make() made, or has no expiry.
+ * ST_EXISTS: its client is connected, or it has another owner by now. */
 MUST_USE enum status inside_client_leave_will(struct inside_client *c, const struct inside_session *s);
 /* Disconnects, and waits until the broker has done so, too. Twice, or without a session, does nothing. */
 void inside_client_leave(struct inside_client *c);

@@ -21,6 +21,7 @@
 #include "broker/core/protocol/waiting_publish.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/session/session.h"
+#include "broker/core/session/session_restore.h"
 #include "broker/core/transport/listener.h"
 #include "broker/core/transport/transport_ws.h"
 #include "broker/core/worker.h"
@@ -37,6 +38,8 @@
 
 static uint32_t max_remaining(const struct connection *c)
 {
+    if (UNLIKELY(c->state == CONN_AWAIT_CONNECT) && connection_restores_session(c))
+        return PACKET_REMAINING_MAX;
     return (uint32_t)min_u64(c->zone->mqtt.max_packet_size, PACKET_REMAINING_MAX);
 }
 

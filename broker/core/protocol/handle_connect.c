@@ -458,7 +458,8 @@ enum mqtt_reason handle_connect(struct connection *c, const struct frame *f, str
         return RC_PROTOCOL_ERROR;    /* a second CONNECT [MQTT-3.1.0-2] */
     pending = keep_packet(c, body);
     p = &pending->packet;
-    reason = decode_connect((struct view){ pending->body, pending->body_len }, c->zone->mqtt.strict_mode, p);
+    reason = decode_connect((struct view){ pending->body, pending->body_len },
+                            c->zone->mqtt.strict_mode && !connection_restores_session(c), p);
     if (reason == RC_SUCCESS && p->version == MQTT_5_0 && c->zone->mqtt.strict_mode && packet_length_is_padded(f))
         reason = RC_MALFORMED_PACKET;    /* [MQTT-1.5.5-1] */
     if (reason != RC_SUCCESS) {

@@ -65,12 +65,13 @@ static bool has_only_plain_owners(const struct connection *c)
     return !node_state_all_know(c->worker->broker->state, LINK_FEATURE_0_8);
 }
 
-/* The importer passes the owner as the password. */
+/* The importer passes the owner as the password. It connects once to make a session, and again to leave its will. */
 static struct session_identity identity_of_import(const struct connection *c)
 {
     struct cursor           password = cursor_of(connect_packet(c)->password);
     struct session_identity who = { .owner = read_le(&password, 8),
                                     .username = session_owner_of_name(c->client->username),
+                                    .resumes_import = connect_packet(c)->will.present,
                                     .checked = true };
 
     if (who.owner == OWNER_NOBODY)
@@ -162,6 +163,8 @@ bool session_owner_admits(uint64_t owner, struct view mountpoint, const struct s
 
     if (owner == 0 || !who->checked || has_identity(who, owner))
         return true;
+    if (who->resumes_import)
+        return owner == who->owner;
     if (!is_plain && (owner & MOUNTED_BIT) && mountpoint.len == 0) /* an import has kept only the digest */
         return false;
     if (!may_be_imported && digest_of(mountpoint, BY_USERNAME) != who->mountpoint)

@@ -31,6 +31,7 @@ struct session_identity {
     bool     name_counts;      /* `username` is proved, or its zone has session_owner = username */
     bool     id_is_enough;     /* for a session that a user name or a token owns */
     bool     id_is_certified;  /* and for one that a certificate owns */
+    bool     resumes_import;   /* it is the importer, which returns to a session that it has given `owner` */
     bool     checked;          /* false: it may take any session */
 };
 

@@ -16,7 +16,7 @@ from support.nodes.releases import LAST_LEVEL
 from support.servers.http_auth import HttpAuth
 from support.servers.tokens import AUTHENTICATOR, token
 
-NOT_AUTHORIZED = 0x87
+NOT_AUTHORIZED, WITH_WILL = 0x87, 0x04
 MUTUAL = "node.workers = 2\nlisteners.ssl.default.ssl_options.verify = verify_peer\n"
 SECURE = MUTUAL + "profile = secure\nauthorization.no_match = allow\n"
 
@@ -100,11 +100,11 @@ def arrive(b, tls, who, number, **how):
     return c, f"{listener}/" if listener in ("a", "b") else ""
 
 
-def leave_sessions(b, tls, cases):
+def leave_sessions(b, tls, cases, will=None):
     """Each has one message that every client may read, and one that some may not."""
     for number, (last, _, _) in cases:
-        c, _ = arrive(b, tls, last, number)
-        plant_access.subscribed(c, "closed", "open").disconnect()
+        c, _ = arrive(b, tls, last, number, will=will)
+        plant_access.subscribed(c, "closed", "open").disconnect(*[WITH_WILL] * bool(will))
     for topic, number in ("closed", 0), ("open", 1), ("a/closed", 0), ("a/open", 1):
         plant_access.send(b, topic, [number])
 
@@ -144,6 +144,19 @@ def test_who_gets_a_session(tls, where, tmp_path):
         ok(b, "data", "export", tmp_path / "export.tar.gz")
     with plant(Broker(conf)) as b:
         ok(b, "data", "import", tmp_path / "export.tar.gz")
+        check_next_clients(b, tls, cases)
+
+
+@pytest.mark.parametrize("durable", [True, False])
+def test_an_import_gives_each_kind_of_owner_its_pending_will(tls, durable, tmp_path):
+    conf = plant_conf(f"durable_sessions.enable = {str(durable).lower()}\n")
+    cases = [case for case in enumerate(CASES) if case[1][0] != "a deleted user"]
+    with plant(Broker(conf)) as b:
+        leave_sessions(b, tls, cases, {"topic": "gone", "qos": 1, "properties": [("will_delay_interval", 1800)]})
+        b.barrier()
+        ok(b, "data", "export", tmp_path / "export")
+    with plant(Broker(conf)) as b:
+        assert f"pending wills: {len(cases)}" in ok(b, "data", "import", tmp_path / "export")
         check_next_clients(b, tls, cases)
 
 

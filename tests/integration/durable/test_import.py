@@ -9,10 +9,11 @@ import pytest
 
 from support.emqx import archives
 from support.emqx.archives import retained
-from support.mqtt.durable_steps import come, send
+from support.mqtt.durable_steps import KEPT, come, send
+from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api, basic, quoted
-from support.nodes.broker import Broker, certificates, not_in_static_file
-from support.nodes.copies import leave_pending_work, messages_until_marker
+from support.nodes.broker import SECURE, Broker, certificates, not_in_static_file
+from support.nodes.copies import check_pending_work, leave_pending_work, messages_until_marker
 from support.nodes.ctl import ok, refused, run
 from support.nodes.login import code
 
@@ -186,7 +187,7 @@ def test_a_setting_of_emqx_that_the_file_overrules_is_not_stored(tmp_path):
         assert "max_retained_messages = 77" in ok(b, "conf", "show", "retainer")
 
 
-COLLECTIONS = "streams.enable = true\nmq.enable = true\nmqtt { exclusive_subscription = true, session_owner = username }\n"
+COLLECTIONS = "streams.enable = true\nmq.enable = true\nmqtt.exclusive_subscription = true\n"
 # What a SUBSCRIBE or CONNECT would meet. None of it may alter a restored session.
 OBSTACLES = """
 durable.shards = 3
@@ -212,8 +213,59 @@ def test_an_imported_session_reads_its_stream(tmp_path):
             assert messages_until_marker(c) == [b"before"]
 
 
-def fill_with_every_kind(b, rng):
+LOGIN = {"username": "plant", "password": "pw"}
+
+
+def admit(b, *others):
+    """come() logs in from now on."""
+    for name in (LOGIN["username"], *others):
+        ok(b, "admit", name, "--topic", "#", "--password", LOGIN["password"])
+    b.default_login = LOGIN
+
+
+def test_pending_work_of_logins_is_done_after_an_import(tmp_path):
+    with Broker(SECURE) as old:
+        admit(old, "other")
+        packet_ids = leave_pending_work(old, old.barrier)
+        ok(old, "data", "export", tmp_path / "export")
+    with Broker(SECURE) as new:
+        assert "delayed messages: 1, pending wills: 1" in ok(new, "data", "import", tmp_path / "export")
+        new.default_login = LOGIN
+        with Client(new.port()) as c:
+            assert c.connect("device", clean=False, properties=KEPT, **LOGIN | {"username": "other"}).code == 0x87
+        check_pending_work(new, packet_ids)
+
+
+def test_an_import_is_not_held_to_the_packet_rules_of_clients(tmp_path):
+    will = {"topic": "gone", "payload": bytes(5000), "qos": 1, "properties": [("will_delay_interval", 1800)]}
+    with Broker("mqtt.strict_mode = false") as old:
+        come(old, "tab\tin its name", will=will).disconnect(0x04)
+        exported = content(old, tmp_path / "export")
+    with Broker("mqtt { strict_mode = true, max_packet_size = 1KB }") as new:
+        assert "pending wills: 1" in ok(new, "data", "import", tmp_path / "export")
+        again = content(new, tmp_path / "again")
+    assert [again[key] for key in again if key[0] != "row"] == [exported[key] for key in exported if key[0] != "row"]
+
+
+def test_a_will_does_not_reach_the_session_of_another_owner(tmp_path):
+    """An export has a will without its session if that ends while the file is written."""
+    with Broker(SECURE) as b:
+        admit(b, "other")
+        come(b, "device", will={"topic": "gone", "qos": 1, "properties": [("will_delay_interval", 1800)]}).disconnect(0x04)
+        b.barrier()
+        ok(b, "data", "export", tmp_path / "whole")
+        lines = [line for line in (tmp_path / "whole").open() if not line.startswith('{"session"')]
+        (tmp_path / "export").write_text("".join(lines).replace('"sessions":1', '"sessions":0'))
+        ok(b, "clients", "kick", "device")
+        come(b, "device", present=False, username="other").disconnect()
+        assert "pending wills: 0" in ok(b, "data", "import", tmp_path / "export")
+        come(b, "device", present=True, username="other").disconnect()
+
+
+def fill_with_every_kind(b, rng, has_logins):
     api, certs = Api(b).login(), certificates()
+    if has_logins:
+        admit(b, "u0", "u1")
     for kind in ("stream", "queue"):
         done(api.post(f"/{kind}s", {"name": kind, "topic_filter": "t/#", "is_lastvalue": False}))
     done(api.post("/connectors", {"type": "http", "name": "down", "url": "http://127.0.0.1:1"}))
@@ -223,7 +275,7 @@ def fill_with_every_kind(b, rng):
     leave_pending_work(b, b.barrier)
     for n in range(8):
         version, filters = rng.choice((3, 4, 5, 5)), ["t/#", "t/+/a", "t/1/b", "$share/s/t/2/#", "$stream/stream", "$queue/queue", f"$exclusive/e/{n}"]
-        with come(b, f"c{n}", version, **rng.choice(({}, {"username": f"u{n}"}))) as c:
+        with come(b, f"c{n}", version, **rng.choice(({}, {"username": f"u{n % 2}"}))) as c:
             for topic in [filters[n % len(filters)], *rng.sample(filters, 2)]:
                 options = {"no_local": topic[0] != "$" and rng.random() < 0.5, "retain_as_published": rng.random() < 0.5,
                            "retain_handling": rng.randrange(3), "properties": [("subscription_identifier", rng.randrange(1, 99))]}
@@ -234,7 +286,8 @@ def fill_with_every_kind(b, rng):
             properties = rng.sample([("content_type", "ä"), ("user_property", ("k", str(n))), ("message_expiry_interval", 9000)], rng.randrange(3))
             c.publish(f"t/{rng.randrange(3)}/{rng.choice('ab')}", rng.randbytes(rng.randrange(1, 300)), rng.choice((1, 2)), retain=n % 3 == 0, properties=properties)
     done(api.post("/banned", {"as": "clientid", "who": "c0"}))
-    done(api.post("/authentication", BUILT_IN))
+    if not has_logins:
+        done(api.post("/authentication", BUILT_IN))
     done(api.post(USERS, {"user_id": "u", "password": str(rng.random())}))
     done(api.post("/authorization/sources", {"type": "built_in_database"}))
     done(api.post("/authorization/sources/built_in_database/rules/all", {"rules": [{"topic": "x", "permission": "deny", "action": "all"}]}))
@@ -265,11 +318,12 @@ def content(b, path):
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("IMPORT_SEEDS", "1"))))
-def test_export_import_and_export_give_the_same_content(tmp_path, seed):
+@pytest.mark.parametrize("profile", ["legacy", "secure"])
+def test_export_import_and_export_give_the_same_content(tmp_path, profile, seed):
     not_in_static_file("managed certificates")
-    conf = COLLECTIONS + f'node.cookie = "{"c" * 40}"\n'
+    conf = (SECURE if profile == "secure" else "mqtt.session_owner = username\n") + COLLECTIONS + f'node.cookie = "{"c" * 40}"\n'
     with Broker(conf) as old:
-        fill_with_every_kind(old, random.Random(seed))
+        fill_with_every_kind(old, random.Random(seed), has_logins=profile == "secure")
         exported = content(old, tmp_path / "export")
     assert {key[0] for key in exported} == {"settings", "row", "action_record", "retained", "collection", "collection_message", "session", "message",
                                             "group_message", "delayed", "will"}

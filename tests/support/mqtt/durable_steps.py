@@ -6,9 +6,10 @@ KEPT = [("session_expiry_interval", 3600)]
 
 
 def come(b, name, version=5, *, clean=False, properties=KEPT, present=None, **how):
+    """If the broker has the attribute `default_login`, that gives the user name and password."""
     c = Client(b.port(), version)
     c.broker = b
-    answer = c.connect(name, clean=clean, properties=properties if version == 5 else (), **how)
+    answer = c.connect(name, clean=clean, properties=properties if version == 5 else (), **getattr(b, "default_login", {}) | how)
     assert answer.code == 0 and present in (None, answer.session_present), answer
     return c
 
