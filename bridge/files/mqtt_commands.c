@@ -8,6 +8,7 @@
 #include "bridge/files/transfer.h"
 #include "broker/core/protocol/ack_queue.h"
 #include "broker/core/protocol/connection.h"
+#include "broker/core/protocol/connection_extra.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/decimal.h"
@@ -122,8 +123,10 @@ static void acknowledge(struct client_command *cc, bool is_unanswered)
         ack_abandon(cc->ack);
     else
         ack_answer(cc->ack, cc->command.is_ok ? RC_SUCCESS : RC_UNSPECIFIED_ERROR);
-    if (closes && !is_unanswered)
+    if (closes && !is_unanswered) {
+        connection_note_fatal_publish(connection, cc->topic, "file_transfer_failed");
         connection_close(connection, RC_UNSPECIFIED_ERROR, "file_transfer_failed");
+    }
 }
 
 /* A node that stops leaves the command unacknowledged, so that the client sends it again. */

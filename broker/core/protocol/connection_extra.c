@@ -15,6 +15,7 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/unicode.h"
 
 struct connection_extra *connection_extra(struct connection *c)
 {
@@ -56,6 +57,7 @@ void connection_extra_free(struct connection_extra *x)
         free(x->waits);
     }
     free(x->opening);
+    free(x->fatal_publish);
     held_packet_free(x->held);
     late_refusal_free(x->refusal);
     address_limit_leave(x->place);
@@ -77,10 +79,25 @@ void connection_extra_trim(struct connection *c)
     struct connection_extra *x = c->extra;
 
     if (!x || c->version == MQTT_5_0 || x->opening || x->transport_data || x->limits || x->connect || x->login ||
-        x->revocation || x->exchange || x->waits || x->held || x->refusal || x->place)
+        x->revocation || x->exchange || x->waits || x->held || x->refusal || x->place || x->fatal_publish)
         return;
     connection_extra_free(x);
     c->extra = NULL;
+}
+
+void connection_note_fatal_publish(struct connection *c, struct view topic, const char *reason)
+{
+    constexpr size_t         topic_max_bytes = 256;
+    struct connection_extra *x = connection_extra(c);
+
+    if (x->fatal_publish)
+        return;
+    topic = unicode_cut(topic, topic_max_bytes);
+    x->fatal_publish = mem_zalloc(sizeof(*x->fatal_publish) + topic.len + 1);
+    x->fatal_publish->reason = reason;
+    if (topic.len > 0)
+        memcpy(x->fatal_publish->topic, topic.p, topic.len);
+    unicode_repair(x->fatal_publish->topic);
 }
 
 /* The client's PINGREQ lies unread during a pause, so a long one is divided, and each part ends with a PINGRESP. */

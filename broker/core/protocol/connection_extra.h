@@ -54,6 +54,12 @@ struct client_limits {
     uint64_t      pause_left_ms;    /* of a long pause, after `resume` has fired */
 };
 
+/* The PUBLISH for which a connection is closed. */
+struct fatal_publish {
+    const char *reason;  /* static */
+    char        topic[]; /* the start of what the client sent, as UTF-8; empty: unknown */
+};
+
 struct connection_extra {
     struct transport_opening *opening;        /* NULL: the transport is up */
     void                   *transport_data;   /* the transport's own; it frees it */
@@ -76,6 +82,7 @@ struct connection_extra {
     struct held_packet     *held;             /* waits to hear whether it is allowed; NULL: none does */
     struct late_refusal    *refusal;          /* a failed login that is answered later (login_guard.h); NULL: none is */
     struct address_place   *place;            /* among the connections of its source address; NULL: not counted */
+    struct fatal_publish   *fatal_publish;    /* NULL: none */
 };
 
 struct connection_extra *connection_extra(struct connection *c);    /* never NULL */
@@ -86,6 +93,9 @@ void                     connection_waits_trim(struct connection *c);
 void                     connection_extra_free(struct connection_extra *x);
 /* Gives it back when nothing in it is needed any more (a 3.x client after CONNACK). */
 void                     connection_extra_trim(struct connection *c);
+
+/* Call it before closing a connection for a refused PUBLISH. The first call counts. `topic` may be any bytes. */
+void connection_note_fatal_publish(struct connection *c, struct view topic, const char *reason);
 
 /* Calls connection_resume() and session_pump() after `ms`. */
 void connection_resume_later(struct connection *c, uint64_t ms);

@@ -71,15 +71,26 @@ static bool refuse_connect(struct connection *c, const struct frame *f, struct v
     return true;
 }
 
+/* The topic of a PUBLISH that is not decoded, unchecked; empty if `body` ends before it does. */
+static struct view raw_topic(struct view body)
+{
+    size_t len = body.len >= 2 ? (size_t)((uint8_t)body.p[0] << 8 | (uint8_t)body.p[1]) : 0;
+
+    return body.len >= 2 + len ? (struct view){ body.p + 2, len } : VIEW("");
+}
+
+static void note_if_publish(struct connection *c, const struct frame *f, struct view body, enum mqtt_reason reason)
+{
+    if (f->type == PACKET_PUBLISH && c->state == CONN_CONNECTED)
+        connection_note_fatal_publish(c, raw_topic(body), reason_name((uint8_t)reason));
+}
+
 /* The packet is never read. The event has its topic if that came with the first bytes, and no payload. */
 static void report_large_publish(struct connection *c, const struct frame *f, struct view rest)
 {
-    struct view            body = view_skip(rest, f->header_len), topic = VIEW("");
-    size_t                 len = body.len >= 2 ? (size_t)((uint8_t)body.p[0] << 8 | (uint8_t)body.p[1]) : 0;
+    struct view            topic = raw_topic(view_skip(rest, f->header_len));
     struct publish_request r = { .client = c->client, .mountpoint = client_info_mountpoint(c->client) };
 
-    if (body.len >= 2 + len)
-        topic = (struct view){ body.p + 2, len };
     r.parts = (struct message_parts){ .topic = topic_name_valid(topic) && utf8_valid(topic, false) ? topic : VIEW(""),
                                       .qos = (uint8_t)min_u32(f->flags >> 1 & 3u, 2),
                                       .flags = f->flags & 1u ? MESSAGE_RETAIN : 0,
@@ -98,6 +109,7 @@ static void frame_refused(struct connection *c, enum frame_status st, const stru
                 reason_name((uint8_t)reason), f->remaining, max_remaining(c));
     if (st == FRAME_TOO_LARGE && f->type == PACKET_PUBLISH && c->state == CONN_CONNECTED)
         report_large_publish(c, f, rest);
+    note_if_publish(c, f, st == FRAME_TOO_LARGE ? view_skip(rest, f->header_len) : VIEW(""), reason);
     if (st == FRAME_TOO_LARGE && refuse_connect(c, f, rest, reason))
         return;
     connection_close(c, reason, st == FRAME_TOO_LARGE ? "frame_too_large" : "malformed_packet");
@@ -153,6 +165,7 @@ static bool refuse_first_byte(struct connection *c, uint8_t byte)
     connection_log_refused(c, f.type, reason);
     if (reason == RC_MALFORMED_PACKET)
         log_strict_fault(c, &f, packet_strict_flags_fault(&f, c->version));
+    note_if_publish(c, &f, VIEW(""), reason);
     connection_close(c, reason, reason_name((uint8_t)reason));
     return true;
 }
@@ -205,6 +218,7 @@ static void run_packet(struct connection *c, const struct frame *f, struct view 
     connection_log_refused(c, f->type, reason);
     if (f->type == PACKET_CONNECT || c->state != CONN_AWAIT_CONNECT)
         connection_log_strict_fault(c, f, body);
+    note_if_publish(c, f, body, reason);
     connection_close(c, reason, reason_name((uint8_t)reason));
 }
 

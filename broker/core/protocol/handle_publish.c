@@ -204,6 +204,18 @@ static enum mqtt_reason resolve_alias(struct connection *c, struct publish *p)
     return connection_alias_in(c, p->props.topic_alias, &p->topic) ? RC_SUCCESS : RC_PROTOCOL_ERROR;
 }
 
+static void close_for_publish(struct connection *c, const struct publish *p, enum mqtt_reason reason, const char *why)
+{
+    connection_note_fatal_publish(c, p->topic, why);
+    connection_close_after_acks(c, reason, why);
+}
+
+/* Peers publish their own status below $SYS/ unasked, as mosquitto's bridge does at every connection. That is no data to keep. */
+static bool must_keep_denied(const struct connection *c, const struct publish *p)
+{
+    return cannot_be_refused(c, p) && !view_starts_with(p->topic, VIEW("$SYS/"));
+}
+
 static enum mqtt_reason refuse_unauthorized(struct connection *c, const struct publish *p)
 {
     metric_inc(METRIC_PACKETS_PUBLISH_AUTH_ERROR);
@@ -211,10 +223,12 @@ static enum mqtt_reason refuse_unauthorized(struct connection *c, const struct p
         metric_inc(METRIC_PACKETS_PUBLISH_DROPPED);
     hook_client_authorized(c, "publish", p->topic, false);
     report_drop(c, p, DROPPED_NOT_AUTHORIZED, NULL);
-    if (c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT)
+    if (c->worker->conf->authorization.deny_action == CONF_DENY_DISCONNECT) {
+        connection_note_fatal_publish(c, p->topic, reason_name(RC_NOT_AUTHORIZED));
         return RC_NOT_AUTHORIZED;
-    if (c->worker->conf->authorization.deny_action == CONF_DENY_AUTO && cannot_be_refused(c, p))
-        connection_close_after_acks(c, RC_NOT_AUTHORIZED, reason_name(RC_NOT_AUTHORIZED));
+    }
+    if (c->worker->conf->authorization.deny_action == CONF_DENY_AUTO && must_keep_denied(c, p))
+        close_for_publish(c, p, RC_NOT_AUTHORIZED, reason_name(RC_NOT_AUTHORIZED));
     else
         answer(c, p, RC_NOT_AUTHORIZED);
     return RC_SUCCESS;
@@ -333,6 +347,7 @@ static enum mqtt_reason refuse_over_limit(struct connection *c, const struct pub
                                           enum mqtt_reason reason)
 {
     report_drop(c, p, why, NULL);
+    connection_note_fatal_publish(c, p->topic, drop_reason_name(why));
     return reason;
 }
 
@@ -361,7 +376,7 @@ static enum mqtt_reason carry_out_refusal(struct connection *c, const struct inc
     }
     report_drop(c, p, r.drop, r.note);
     if (r.disconnect)
-        connection_close_after_acks(c, r.reason, r.disconnect);
+        close_for_publish(c, p, r.reason, r.disconnect);
     else
         answer(c, p, r.reason);
     return RC_SUCCESS;

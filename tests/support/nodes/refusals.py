@@ -2,6 +2,7 @@
 import json
 import re
 
+from support.nodes.api import Api
 from support.nodes.ctl import ctl, ok
 from support.nodes.login import metrics
 from support.waiting import eventually
@@ -24,3 +25,14 @@ def assert_reported(b, counter, reason, *subject):
     """The same, and it is in the counter."""
     assert_listed(b, reason, *subject)
     assert metrics(b)[counter] > 0
+
+
+def refused_publishers(b, naming=None):
+    """The alarm of that name, or None. With `naming`, it waits until the alarm lists that client ID or user name."""
+    def look():
+        alarm = next((a for a in api.get("/alarms", activated="true").json["data"] if a["name"] == "publishers_refused"), None)
+        is_named = alarm and any(naming in (row["clientid"], row["username"]) for row in alarm["details"]["clients"])
+        return alarm if is_named or not naming else None
+
+    api = Api(b).login()
+    return eventually(look) if naming else look()
