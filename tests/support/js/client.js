@@ -19,6 +19,7 @@ function fullUrl(c) {
 }
 
 function options(c) {
+    if (c.version === 0) return { username: c.username, password: c.password }    // DEFAULTS of clients.py
     const five = c.version === 5
     const o = {
         clientId: c.client_id,

@@ -31,6 +31,7 @@ from support.nodes.broker import certificates, tools_folder
 JS = Path(__file__).resolve().parents[1] / "js"
 TIMEOUT = 60.0    # seconds anything awaited may take; sanitizer builds are slow, and Node takes long to start
 V31, V311, V5 = 3, 4, 5
+DEFAULTS = 0    # as a version: Paho and MQTT.js choose it, and keep their other defaults too
 
 
 @dataclass
@@ -252,8 +253,9 @@ class PahoPython(Client):
     def connect(self):
         kind = "websockets" if self.transport in ("ws", "wss") else "tcp"
         clean = {} if self.version == V5 else {"clean_session": self.clean}
-        self._client = c = paho.Client(client_id=self.client_id, protocol=self.PROTOCOL[self.version], transport=kind,
-                                       reconnect_on_failure=False, **clean)    # else it takes its session back a second later
+        self._client = c = paho.Client() if self.version == DEFAULTS else paho.Client(
+            client_id=self.client_id, protocol=self.PROTOCOL[self.version], transport=kind,
+            reconnect_on_failure=False, **clean)    # else it takes its session back a second later
         self._answers = queue.Queue()
         c.on_connect = lambda _c, _u, flags, code, *_p: self._answers.put((code, bool(flags["session present"])))
         c.on_subscribe = lambda _c, _u, _m, granted, *_p: self._answers.put(granted[0])

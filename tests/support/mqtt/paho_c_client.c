@@ -100,6 +100,8 @@ static void on_disconnected(void *context, MQTTProperties *props, enum MQTTReaso
 
 static int mqtt_version(int number)
 {
+    if (number == 0) /* DEFAULTS of clients.py */
+        return MQTTVERSION_DEFAULT;
     return number == 5 ? MQTTVERSION_5 : number == 4 ? MQTTVERSION_3_1_1 : MQTTVERSION_3_1;
 }
 
