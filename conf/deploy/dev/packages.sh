@@ -151,7 +151,7 @@ need_for_paths() {
     need python3
     mapfile -t files < <("$PYTHON" -B tests/imported_files.py "${@%%::*}")
     [ ${#files[@]} != 0 ] || die "cannot read the imports of $*"
-    if grep -qE "$uses_js|$uses_azure|$uses_opcua|node-red" "${files[@]}"; then need_tools node; fi
+    if grep -qE "$uses_js|$uses_azure|$uses_opcua|node_red" "${files[@]}"; then need_tools node; fi
     need "${PACKAGES_BUILD[@]}" "${PACKAGES_PYTEST[@]}"
     need_disk 2000
     for pattern in "${!PACKAGES_BY_PATTERN[@]}"; do
@@ -162,7 +162,7 @@ need_for_paths() {
     if grep -qE "$uses_js" "${files[@]}"; then npm_install tests/support/js MQTT.js; fi
     if grep -qE "$uses_azure" "${files[@]}"; then need_for_azure; fi
     if grep -qE "$uses_opcua" "${files[@]}"; then need_for_opcua; fi
-    if grep -q node-red "${files[@]}"; then npm_install tests/support/node-red Node-RED; fi
+    if grep -q node_red "${files[@]}"; then npm_install tests/support/node-red Node-RED; fi
     if grep -q snap7 "${files[@]}"; then snap7_install; fi
     if grep -q asyncua "${files[@]}"; then asyncua_install; fi
     if grep -q build/mongodb "${files[@]}"; then mongodb_install; fi
