@@ -45,6 +45,7 @@ static const struct route {
     { HTTP_GET,    READS,           "/clients",            "list_clients",         rest_clients,            "All clients." },
     { HTTP_GET,    READS,           "/clients/username/*", "lookup_client_via_username", rest_clients_of_user, "The clients of a user." },
     { HTTP_GET,    READS,           "/clients/*",          "lookup_client",        rest_clients,            "One client." },
+    { HTTP_DELETE, CHANGES,         "/clients/*",          "kick_client",          rest_client_disconnect,  "Closes a client's connection." },
     { HTTP_GET,    READS,           "/subscriptions",      "list_subscriptions",   rest_subscriptions,      "All subscriptions." },
     { HTTP_GET,    READS,           "/subscriptions/*",    "lookup_client_subscriptions", rest_subscriptions, "The subscriptions of a client." },
     { HTTP_GET,    READS,           "/topic-tree",         "list_topic-tree",      rest_topic_tree,         "Subscriptions by topic level." },
@@ -112,18 +113,28 @@ static void rest_routes(struct rest_call *c)
 
 /* ---- authentication ---- */
 
+static bool is_login_of(struct view given, const char *username, const char *password)
+{
+    struct buffer wanted = {};
+    bool          is;
+
+    buffer_printf(&wanted, "%s:%s", username, password);
+    is = *password && given.len == buffer_len(&wanted) && CRYPTO_memcmp(given.p, buffer_view(&wanted).p, given.len) == 0;
+    buffer_fini(&wanted);
+    return is;
+}
+
 static enum rest_code check_password(const struct conf_edge_rest *conf, struct view encoded)
 {
-    struct buffer given, wanted;
-    bool          ok;
+    struct buffer given = {};
+    bool          ok = false;
 
-    buffer_init(&given);
-    buffer_init(&wanted);
-    buffer_printf(&wanted, "%s:%s", conf->username, conf->password);
-    ok = *conf->password && base64_read(encoded, &given) && buffer_len(&given) == buffer_len(&wanted) &&
-         CRYPTO_memcmp(buffer_view(&given).p, buffer_view(&wanted).p, buffer_len(&wanted)) == 0;
+    if (base64_read(encoded, &given)) {
+        ok = is_login_of(buffer_view(&given), conf->username, conf->password);
+        for (size_t i = 0; i < conf->users_count; i++)
+            ok |= is_login_of(buffer_view(&given), conf->users[i].username, conf->users[i].password);
+    }
     buffer_fini(&given);
-    buffer_fini(&wanted);
     return ok ? REST_OK : REST_WRONG_PASSWORD;
 }
 

@@ -28,6 +28,7 @@ enum rest_code {
     REST_BAD_PARAMETER = 108,
     REST_BAD_JSON = 109,
     REST_PLUGIN_CLOSED = 111,
+    REST_CLIENT_OFFLINE = 112,
     REST_NO_SUCH_SUBJECT = 115,
     REST_TOKEN_EXPIRED = 116,
     REST_BAD_HOCON = 117,
@@ -52,7 +53,7 @@ void rest_refuse(struct rest_call *c, int status, enum rest_code code, const cha
 typedef void rest_handler(struct rest_call *c);
 /* rest_state.c */
 rest_handler rest_brokers, rest_nodes, rest_metrics, rest_prometheus, rest_clients, rest_clients_of_user,
-    rest_subscriptions, rest_topic_tree;
+    rest_client_disconnect, rest_subscriptions, rest_topic_tree;
 /* rest_publish.c */
 rest_handler rest_publish, rest_publish_batch;
 /* rest_settings.c */

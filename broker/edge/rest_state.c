@@ -13,6 +13,7 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/metrics.h"
+#include "broker/lib/base/text/url.h"
 #include "broker/lib/base/version.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
@@ -294,6 +295,40 @@ void rest_clients(struct rest_call *c)
 void rest_clients_of_user(struct rest_call *c)
 {
     list_clients(c, "username");
+}
+
+/* Asks the v5 API about the client that the call names. Returns the status; *answer may become NULL. */
+static int ask_about_client(struct rest_call *c, const char *method, const char *suffix, json_t **answer)
+{
+    struct buffer path = {}, text = {};
+    int           status;
+
+    buffer_printf(&path, "/clients/");
+    http_escape(view_of(c->name), &path);
+    buffer_append(&path, suffix, strlen(suffix) + 1);
+    status = admin_request(c->admin, method, buffer_view(&path).p, nullptr, &text);
+    *answer = buffer_len(&text) > 0 ? json_text_read(buffer_view(&text), 0, nullptr) : nullptr;
+    buffer_fini(&path);
+    buffer_fini(&text);
+    return status;
+}
+
+/* A persistent session stays, unlike with the same request in v5. */
+void rest_client_disconnect(struct rest_call *c)
+{
+    json_t *client, *answer = nullptr;
+    int     status = ask_about_client(c, "GET", "", &client);
+
+    if (status == 200)
+        status = json_is_true(json_object_get(client, "connected")) ? ask_about_client(c, "POST", "/disconnect", &answer) : 404;
+    if (status == 204)
+        rest_reply(c, nullptr);
+    else if (status == 404)
+        rest_refuse(c, 404, REST_CLIENT_OFFLINE, "the client is not connected");
+    else
+        rest_refuse(c, 500, REST_RPC_ERROR, "the broker did not answer in time");
+    json_decref(client);
+    json_decref(answer);
 }
 
 void rest_subscriptions(struct rest_call *c)

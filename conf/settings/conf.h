@@ -159,7 +159,7 @@ enum conf_guard_scope {
     CONF_GUARD_LOGINS,     /* logins to the dashboard with a password */
     CONF_GUARD_BACKEND,    /* one authenticator or authorization source */
     CONF_GUARD_TENANTS,    /* MQTT clients with the attribute tns */
-    CONF_GUARD_TLS,        /* one TLS listener */
+    CONF_GUARD_TLS,        /* one listener, by its ssl_options */
     CONF_GUARD_CONNECTORS, /* every connector */
 };
 

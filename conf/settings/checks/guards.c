@@ -124,6 +124,28 @@ static void find_unknown_tls_keys(struct conf *c, struct conf_arena *a, struct c
                            conf_value_get(of_type, view_of(l->name)));
 }
 
+static void close_for_unknown_guard(struct conf *c, struct conf_arena *a, struct conf_report *r,
+                                    const struct conf_edge_unknown_guard *g)
+{
+    enum conf_listener_type type;
+    const char             *name;
+    bool                    names_one = conf_listener_parse(g->listeners, &type, &name);
+
+    if (!*g->listeners)
+        conf_guard_add(c, a, r, CONF_GUARD_CLIENTS, nullptr, g->key,
+                       "this key of nanomq.conf may be meant to keep clients out, and cannot be applied, so every MQTT "
+                       "client is refused; correct or remove it");
+    for (const struct conf_listener *l = c->listeners; l < c->listeners + c->listeners_count; l++) {
+        bool is_meant = names_one ? l->type == type && strcmp(l->name, name) == 0
+                                  : strcmp(g->listeners, conf_listener_type_name(l->type)) == 0;
+
+        if (l->enable && is_meant)
+            conf_guard_add(c, a, r, CONF_GUARD_TLS, &l->ssl_options, g->key,
+                           "this key of nanomq.conf may be meant to keep clients out, and cannot be applied, so its "
+                           "listener refuses every client; correct or remove it");
+    }
+}
+
 /* A plugin can do anything. Only its name tells whether it is about access. */
 static void find_plugins(struct conf *c, struct conf_arena *a, struct conf_report *r)
 {
@@ -165,6 +187,8 @@ void conf_find_feature_guards(struct conf *c, struct conf_arena *a, struct conf_
     }
     if (c->dashboard.listeners.https.enable && c->dashboard.listeners.https.bind.port != 0)
         find_managed_certs(c, a, r, "dashboard.listeners.https", &c->dashboard.listeners.https.ssl_options);
+    for (size_t i = 0; i < c->edge.unknown_guards_count; i++)
+        close_for_unknown_guard(c, a, r, &c->edge.unknown_guards[i]);
     conf_check_bundle_uses(c, r);
     find_plugins(c, a, r);
 }

@@ -90,13 +90,16 @@ static void put_users(struct reader *r, struct conf_value *passwords, struct con
     }
     for (size_t i = 0; i < count_of(logins); i++) {    /* of the flat form */
         struct conf_value *login = take_item(r, logins, i), *password = take_scalar(r, login, "password");
+        const char        *name = take_text(r, login, "login", "");
 
         if (password)
-            add_user(r, users, take_text(r, login, "login", ""), password);
+            add_user(r, users, name, password);
+        else
+            remark(r, login, CONF_WARNING, "is ignored: it has no password");
     }
 }
 
-/* Judges the translated listeners. */
+/* Judges the translated listeners that have no login of their own. */
 static bool listens_beyond_loopback(struct reader *r)
 {
     struct conf_value *types = peek(r->out, "listeners");
@@ -106,7 +109,7 @@ static bool listens_beyond_loopback(struct reader *r)
             struct conf_value *listener = types->items[i]->items[k];
             struct view        bind = view_of(peek(listener, "bind")->text);
 
-            if (strcmp(peek(listener, "enable")->text, "true") == 0 && !view_starts_with(bind, VIEW("127.")) &&
+            if (!peek(listener, "authentication") && strcmp(peek(listener, "enable")->text, "true") == 0 && !view_starts_with(bind, VIEW("127.")) &&
                 !view_starts_with(bind, VIEW("[::1]")))
                 return true;
         }
@@ -135,6 +138,54 @@ static bool translate_allow_anonymous(struct reader *r, struct conf_value *auth,
     return false;
 }
 
+static struct conf_value *put_http_login(struct reader *r, struct conf_value *http, struct conf_value *request,
+                                         struct conf_value *chain)
+{
+    struct conf_value *to = append_object(r, chain, request);
+
+    put_text(r, to, "mechanism", "password_based");
+    put_text(r, to, "backend", "http");
+    put_request(r, http, request, to, "decide");
+    return to;
+}
+
+/* peer_cert_as_username: the certificate replaces the passwords, and the HTTP service is still asked, without a password.
+ * A certificate that lacks the field is refused, because the client's own user name would stay. */
+static void put_certificate_login(struct reader *r, struct conf_value *http, struct conf_value *request,
+                                  struct conf_value *listener)
+{
+    bool               is_cn = strcmp(peek(listener, "zone")->text, "cert_cn") == 0;
+    struct conf_value *chain = put_array(r, listener, "authentication"), *first = append_object(r, chain, nullptr);
+    struct conf_value *checks = put_array(r, first, "checks"), *check = append_object(r, checks, nullptr), *body;
+
+    put_text(r, first, "mechanism", "cinfo");
+    put_text(r, check, "is_match", is_cn ? "is_empty_val(cert_common_name)" : "is_empty_val(cert_subject)");
+    put_text(r, check, "result", "deny");
+    if (!request) {
+        check = append_object(r, checks, nullptr);
+        put_text(r, check, "is_match", "not(is_empty_val(username))");
+        put_text(r, check, "result", "allow");
+        return;
+    }
+    body = peek(put_http_login(r, http, request, chain), "body");
+    for (size_t i = 0; i < body->count; i++) {
+        if (strcmp(body->items[i]->text, "${password}") == 0)
+            body->items[i]->text = "";
+    }
+}
+
+static void translate_certificate_logins(struct reader *r, struct conf_value *http, struct conf_value *request)
+{
+    struct conf_value *types = peek(r->out, "listeners");
+
+    for (size_t i = 0; i < count_of(types); i++) {
+        for (size_t k = 0; k < count_of(types->items[i]); k++) {
+            if (peek(types->items[i]->items[k], "zone"))
+                put_certificate_login(r, http, request, types->items[i]->items[k]);
+        }
+    }
+}
+
 static void translate_logins(struct reader *r, struct conf_value *auth, struct conf_value *http)
 {
     struct conf_value *passwords = take_object(r, auth, "password"), *logins = take_array(r, auth, "logins");
@@ -142,6 +193,7 @@ static void translate_logins(struct reader *r, struct conf_value *auth, struct c
     bool listed =
         (passwords || logins) && take_bool(r, passwords, "enable", take_bool(r, r->in, "switch.password", true));
 
+    translate_certificate_logins(r, http, request);
     if (!passwords && !logins && !request && !peek(auth, "allow_anonymous")) {
         put_text(r, r->out, "edge.allow_anonymous", "auto");
         return; /* the file says nothing of logins, so `ctl admit` may */
@@ -165,12 +217,8 @@ static void translate_logins(struct reader *r, struct conf_value *auth, struct c
             remark(r, peek(auth, "allow_anonymous"), CONF_WARNING,
                    "PROTECTS LITTLE without auth.password: as in NanoMQ, any user name and password are accepted");
     }
-    if (request) {
-        to = append_object(r, chain, request);
-        put_text(r, to, "mechanism", "password_based");
-        put_text(r, to, "backend", "http");
-        put_request(r, http, request, to, "decide");
-    }
+    if (request)
+        (void)put_http_login(r, http, request, chain);
 }
 
 /* ---- access rules, as the Erlang terms of acl.conf ---- */

@@ -119,29 +119,34 @@ static struct conf_value *put_part(struct reader *r, const char *root, const cha
     return to;
 }
 
-static uint64_t queue_limit(struct reader *r)
+/* A bridge's own cache replaces the common one as a whole. `bridge` may be NULL. */
+static uint64_t queue_limit(struct reader *r, struct conf_value *bridge)
 {
-    struct conf_value *cache = peek(r->in, "bridges.mqtt.cache"), *sqlite = peek(r->in, "sqlite");
+    struct conf_value *own = take_object(r, bridge, "cache"), *sqlite = peek(r->in, "sqlite");
+    struct conf_value *cache = own ? own : peek(r->in, "bridges.mqtt.cache");
     uint64_t           of_cache = take_number(r, cache, "disk_cache_size", 0),
              of_sqlite = take_number(r, sqlite, "disk_cache_size", 0);
 
     if (take_bool(r, cache, "enable", true) && of_cache)
         return of_cache;
-    return take_bool(r, r->in, "switch.sqlite", false) ? of_sqlite : 0;
+    return !own && take_bool(r, r->in, "switch.sqlite", false) ? of_sqlite : 0;
 }
 
 static void translate_forwards(struct reader *r, const char *name, struct conf_value *from, struct conf_value *action)
 {
     struct conf_value *forwards = take_array(r, from, "forwards");
+    uint64_t           limit = queue_limit(r, from);
 
+    remark_no_effect(r, from, "cache.mounted_file_path cache.flush_mem_threshold cache.resend_interval",
+                     "every message waits in the data folder");
     put_text(r, action, "parameters.topic", "${topic}");
     put_text(r, action, "parameters.payload", "${payload}");
     put_text(r, action, "parameters.qos", "${qos}");
     put_text(r, action, "parameters.retain", "${retain}");
     put_word(r, action, "resource_opts.inflight_window", "%d", BATCH);
-    if (queue_limit(r)) {
-        put_word(r, action, "resource_opts.max_buffer_records", "%u",
-                 (unsigned)min_u64(queue_limit(r), UINT32_MAX - 1));
+    if (limit) {
+        remark(r, peek(from, "cache.disk_cache_size"), CONF_NOTICE, "a full queue drops its oldest messages, as in NanoMQ");
+        put_word(r, action, "resource_opts.max_buffer_records", "%u", (unsigned)min_u64(limit, UINT32_MAX - 1));
         put_text(r, action, "resource_opts.overflow", "drop_oldest");
     }
     for (size_t i = 0; i < count_of(forwards); i++) {
@@ -242,6 +247,7 @@ static void translate_session(struct reader *r, struct conf_value *from, struct 
 {
     static const char *const of_connect[] = { "maximum_packet_size",        "receive_maximum",
                                               "request_problem_infomation", "request_response_infomation",
+                                              "request_problem_information", "request_response_information",
                                               "session_expiry_interval",    NULL };
     static const char *const of_will[] = { "payload_format_indicator",
                                            "message_expiry_interval",
@@ -376,7 +382,7 @@ void translate_bridges(struct reader *r)
 {
     struct conf_value *all = take_object(r, r->in, "bridges.mqtt");
 
-    if (queue_limit(r)) {
+    if (queue_limit(r, nullptr)) {
         const char *why =
             "limits the queue of each bridge, if any; a full queue drops its oldest messages, as in NanoMQ";
 

@@ -1,6 +1,7 @@
 /* broker.c - the edge profile, and the sections system, mqtt, listeners, http_server, log, sqlite and preset. */
 #include <linux/magic.h>
 #include <stdlib.h>
+#include <strings.h>
 #include <sys/vfs.h>
 #include <unistd.h>
 
@@ -70,18 +71,54 @@ static void translate_mqtt(struct reader *r)
 
 /* ---- listeners ---- */
 
+/* Returns whether the certificate gives the user name. auth.c adds the login of a listener with one of these zones. */
+static bool put_certificate_zone(struct reader *r, struct conf_value *from, struct conf_value *to, bool verifies)
+{
+    struct conf_value *v = take_any(from, "peer_cert_as_username");
+    const char        *word = conf_value_is_scalar(v) ? v->text : "";
+    const char        *field = strcasecmp(word, "cn") == 0 ? "cn" : strcasecmp(word, "dn") == 0 ? "dn" : nullptr;
+
+    if (!v || strcasecmp(word, "disable") == 0)
+        return false;
+    if (!field || !verifies) {
+        remark_wrong_guard(r, v, field ? "needs verify_peer = true" : "must be disable, cn or dn");
+        return false;
+    }
+    if (strcmp(field, "dn") == 0)
+        remark(r, v, CONF_WARNING,
+               "gives user names such as CN=plc,O=Plant,C=SE. Rules for the form of NanoMQ with mbedTLS "
+               "(C=SE, O=Plant, CN=plc) do not match them");
+    put_text(r, to, "zone", reader_printf(r, "cert_%s", field));
+    put_text(r, r->out, reader_printf(r, "zones.cert_%s.mqtt.peer_cert_as_username", field), field);
+    return true;
+}
+
 static void put_tls(struct reader *r, struct conf_value *from, struct conf_value *to)
 {
     bool verify = take_bool(r, from, "verify_peer", false), require = take_bool(r, from, "fail_if_no_peer_cert", false);
+    bool names_user = put_certificate_zone(r, from, to, verify);
 
     copy_scalar(r, from, "certfile", to, "ssl_options.certfile");
     copy_scalar(r, from, "keyfile", to, "ssl_options.keyfile");
     copy_scalar(r, from, "cacertfile", to, "ssl_options.cacertfile");
     copy_scalar(r, from, "key_password", to, "ssl_options.password");
     put_word(r, to, "ssl_options.verify", "%s", verify ? "verify_peer" : "verify_none");
-    put_bool(r, to, "ssl_options.fail_if_no_peer_cert", verify && require);
+    put_bool(r, to, "ssl_options.fail_if_no_peer_cert", verify && (require || names_user));
     if (require && !verify)
         remark(r, peek(from, "fail_if_no_peer_cert"), CONF_WARNING, "PROTECTS NOTHING without verify_peer = true");
+}
+
+/* NanoMQ always adds a slash, and its access rules see the whole topic. `v` may be NULL. */
+static void put_mount_point(struct reader *r, struct conf_value *v, struct conf_value *to)
+{
+    if (!v)
+        return;
+    if (!conf_value_is_scalar(v) || !*v->text || *v->text == '$' || strpbrk(v->text, "+#")) {
+        remark_wrong_guard(r, v, "must be a topic without + and #, and must not begin with $");
+        return;
+    }
+    put_text(r, to, "mountpoint", reader_printf(r, "%s/", reader_replace(r, v->text, "$", "${$}")));
+    put_bool(r, r->out, "authorization.include_mountpoint", true);
 }
 
 static const char *numeric_host(struct reader *r, const char *address)
@@ -109,6 +146,7 @@ static struct conf_value *put_listener(struct reader *r, const char *type, const
         put_text(r, to, "websocket.mqtt_path", *path ? path : "/[mqtt]"); /* NanoMQ serves / then */
         put_bool(r, to, "websocket.fail_if_no_subprotocol", false);
     }
+    put_mount_point(r, take_any(from, "mount_point"), to);
     return to;
 }
 
@@ -148,6 +186,16 @@ static void warn_if_not_disabled(struct reader *r, struct conf_value *section, c
                what);
 }
 
+/* NanoMQ has one mount point for both WebSocket listeners, and that of ws comes first. */
+static void share_mount_point(struct reader *r, struct conf_value *ws, struct conf_value *wss)
+{
+    struct conf_value *of_ws = peek(ws, "mount_point"), *of_wss = peek(wss, "mount_point");
+
+    if (conf_value_is_scalar(of_ws) && conf_value_is_scalar(of_wss) && strcmp(of_ws->text, of_wss->text) != 0)
+        remark(r, of_wss, CONF_WARNING, "is ignored, as by NanoMQ: the mount point of listeners.ws applies");
+    put_mount_point(r, of_ws ? of_ws : of_wss, peek(r->out, of_ws ? "listeners.wss.default" : "listeners.ws.default"));
+}
+
 static void translate_listeners(struct reader *r)
 {
     struct conf_value *ws = take_object(r, r->in, "listeners.ws"), *wss = take_object(r, r->in, "listeners.wss");
@@ -157,11 +205,37 @@ static void translate_listeners(struct reader *r)
     (void)put_listener(r, "ws", "default", ws, "8083/mqtt", take_bool(r, r->in, "switch.ws", false));
     put_tls(r, peek(r->in, "listeners.ssl"),
             put_listener(r, "wss", "default", wss, "8086/mqtt", take_bool(r, r->in, "switch.wss", false)));
+    share_mount_point(r, ws, wss);
     warn_if_not_disabled(r, ws, "the listener");
     warn_if_not_disabled(r, wss, "the listener");
 }
 
 /* ---- the rest ---- */
+
+/* Returns the list. *has_default_password is set if one of them has NanoMQ's. */
+static const struct conf_value *put_rest_users(struct reader *r, struct conf_value *users, struct conf_value *to,
+                                               bool *has_default_password)
+{
+    struct conf_value *list = users ? put_array(r, to, "users") : nullptr;
+
+    for (size_t i = 0; i < count_of(users); i++) {
+        struct conf_value *user = take_item(r, users, i);
+        const char        *name = take_text(r, user, "username", ""), *password = take_text(r, user, "password", "");
+        bool               is_usable = *name && *password && !strchr(name, ':');
+
+        for (size_t k = 0; k < list->count; k++)
+            is_usable &= strcmp(peek(list->items[k], "username")->text, name) != 0;
+        if (!is_usable) {
+            remark(r, user, CONF_WARNING, "is ignored, as by NanoMQ: it needs a password, and a new name without a colon");
+            continue;
+        }
+        to = append_object(r, list, user);
+        put_text(r, to, "username", name);
+        put_text(r, to, "password", password);
+        *has_default_password |= strcmp(password, "public") == 0;
+    }
+    return list;
+}
 
 static void translate_http_server(struct reader *r)
 {
@@ -171,6 +245,8 @@ static void translate_http_server(struct reader *r)
     const char        *auth = take_text(r, from, "auth_type", "basic");
     uint64_t           port = take_number(r, from, "port", 8081), max_body = take_size(r, from, "max_body", 0);
     bool               on = take_bool(r, r->in, "switch.http", false), is_basic = strcmp(auth, "basic") == 0;
+    bool               has_default_password = password && strcmp(password, "public") == 0;
+    size_t             user_count = count_of(put_rest_users(r, take_array(r, from, "users"), to, &has_default_password));
 
     put_bool(r, to, "enable", on);
     put_text(r, to, "bind",
@@ -187,11 +263,11 @@ static void translate_http_server(struct reader *r)
     remark_no_effect(r, from, "limit_conn", "requests wait for a free handler");
     remark_no_effect(r, from, "jwt.private.keyfile", "the server only verifies tokens");
     warn_if_not_disabled(r, from, "the REST API");
-    if (on && is_basic && !password)
+    if (on && is_basic && !password && user_count == 0)
         conf_report_add(r->report, CONF_INVALID, to->file, to->line, "http_server.password",
                         "to use the REST API, write `http_server.password = \"PASSWORD\"`. It has no built-in "
                         "password, and refuses every request");
-    else if (on && (strcmp(auth, "no_auth") == 0 || (is_basic && strcmp(password, "public") == 0)))
+    else if (on && (strcmp(auth, "no_auth") == 0 || (is_basic && has_default_password)))
         conf_report_add(r->report, CONF_WARNING, to->file, to->line, "http_server",
                         "has no password or the default one: whoever reaches port %u controls the broker",
                         (unsigned)port);

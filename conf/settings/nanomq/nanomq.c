@@ -362,6 +362,7 @@ struct conf_value *nanomq_read(struct nanomq *n, struct hocon *h)
         put_value(&r, r.out, "federation", take_any(r.in, "federation"));
     own = take_object(&r, r.in, "mainspring") ? take_any(r.in, "mainspring") : NULL;
     (void)take_any(r.in, "switch");
+    translate_unknown_guards(&r);
     report_keys(&r);
     return h->report->errors == errors ? conf_value_merge(r.arena, r.out, own) : NULL;
 }

@@ -1,6 +1,7 @@
 /* reader.c - taking keys from NanoMQ's tree, setting those of Mainspring's, and the report. See reader.h. */
 #include "conf/settings/nanomq/reader.h"
 
+#include <fnmatch.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -8,12 +9,10 @@
 
 #include "conf/settings/nanomq/unread_keys.h"
 
-#define IGNORED      "is ignored, as by NanoMQ"
-#define WRONG_TYPE   IGNORED ", and the default applies"
-#define NO_PROTECTION IGNORED ": it looks like protection, but PROTECTS NOTHING"
-
-/* conf_value._state of NanoMQ's tree, which is never resolved. Its _resolved holds the remark. */
-enum { UNSEEN, ENTERED, TAKEN };
+#define IGNORED       "is ignored, as by NanoMQ"
+#define UNKNOWN       "is an unknown key"
+#define WRONG_TYPE    IGNORED ", and the default applies"
+#define NO_PROTECTION ": it looks like protection, but PROTECTS NOTHING"
 
 enum { REPORTED_MAX = 1000 };
 
@@ -117,6 +116,12 @@ void remark_no_effect(struct reader *r, struct conf_value *object, const char *k
     }
 }
 
+void remark_wrong_guard(struct reader *r, struct conf_value *v, const char *why)
+{
+    remark(r, v, CONF_WARNING, "%s", why);
+    v->_state = WRONG_GUARD;
+}
+
 static struct conf_value *of_type(struct reader *r, struct conf_value *v, bool fits, const char *wanted)
 {
     if (v && !fits)
@@ -209,6 +214,41 @@ uint64_t take_size(struct reader *r, struct conf_value *object, const char *path
 
 /* ---- the report ---- */
 
+bool is_ignored_by_nanomq(const char *path)
+{
+    static const char *const patterns[] = {
+        "auth.cache.enable",
+        "auth.cache.max_size",
+        "auth.cache.ttl",
+        "auth.enable",
+        "auth.http_auth.*_req.enable",
+        "auth.http_auth.timeout", /* this and the next: without a request */
+        "auth.http_auth.connect_timeout",
+        "auth.acl.rules.*.username", /* only the first condition of a rule counts */
+        "auth.acl.rules.*.ipaddr",
+        "listeners.wss.cacertfile", /* those of listeners.ssl apply */
+        "listeners.wss.certfile",
+        "listeners.wss.keyfile",
+        "listeners.wss.key_password",
+        "listeners.wss.verify_peer",
+        "listeners.wss.fail_if_no_peer_cert",
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++) {
+        if (fnmatch(patterns[i], path, FNM_CASEFOLD) == 0)
+            return true;
+    }
+    return false;
+}
+
+void write_member_path(char out[static KEY_PATH_MAX], const char *path, const struct conf_value *v, size_t i)
+{
+    if (v->type == CONF_V_OBJECT)
+        (void)snprintf(out, KEY_PATH_MAX, "%.200s%s%.90s", path, *path ? "." : "", v->keys[i]);
+    else
+        (void)snprintf(out, KEY_PATH_MAX, "%.200s.%zu", path, i + 1);
+}
+
 static bool looks_like_protection(const char *path)
 {
     static const char *const signs[] = { "anonymous", "auth", "acl",  "passw", "jwt",    "tls",
@@ -219,6 +259,16 @@ static bool looks_like_protection(const char *path)
             return true;
     }
     return false;
+}
+
+/* guards.c closes what an unknown key of a listener or of auth may guard. */
+static const char *describe_unread_key(const char *path)
+{
+    if (is_ignored_by_nanomq(path))
+        return looks_like_protection(path) && !strcasestr(path, "http_auth") ? IGNORED NO_PROTECTION : IGNORED;
+    if (strncasecmp(path, "auth.", 5) == 0 || strncasecmp(path, "listeners.", 10) == 0)
+        return UNKNOWN;
+    return looks_like_protection(path) ? UNKNOWN ", and is ignored" NO_PROTECTION : UNKNOWN ", and is ignored";
 }
 
 static void report_value(struct reader *r, const struct conf_value *v, const char *path)
@@ -236,17 +286,13 @@ static void report_value(struct reader *r, const struct conf_value *v, const cha
                         "is ignored here, so NO DEVICE IS READ; move the section into mainspring { }");
         return;
     } else if (v->_state == UNSEEN && (v->type != CONF_V_OBJECT || v->count == 0)) {
-        conf_report_add(r->report, CONF_WARNING, v->file, v->line, path, "%s",
-                        looks_like_protection(path) ? NO_PROTECTION : IGNORED);
+        conf_report_add(r->report, CONF_WARNING, v->file, v->line, path, "%s", describe_unread_key(path));
         return;
     }
     for (size_t i = 0; !v->_resolved && v->_state != TAKEN && i < v->count; i++) {
-        char inner[300];
+        char inner[KEY_PATH_MAX];
 
-        if (v->type == CONF_V_OBJECT)
-            (void)snprintf(inner, sizeof(inner), "%.200s%s%.90s", path, *path ? "." : "", v->keys[i]);
-        else
-            (void)snprintf(inner, sizeof(inner), "%.200s.%zu", path, i + 1);
+        write_member_path(inner, path, v, i);
         report_value(r, v->items[i], inner);
     }
 }
@@ -259,7 +305,8 @@ void report_keys(struct reader *r)
 
 bool nanomq_issue_is_unread_key(const struct conf_issue *issue)
 {
-    return strcmp(issue->message, IGNORED) == 0 || strcmp(issue->message, NO_PROTECTION) == 0 ||
+    return strcmp(issue->message, IGNORED) == 0 || strcmp(issue->message, IGNORED NO_PROTECTION) == 0 ||
+           view_starts_with(view_of(issue->message), VIEW(UNKNOWN)) ||
            view_starts_with(view_of(issue->message), VIEW(WRONG_TYPE));
 }
 

@@ -12,6 +12,11 @@
 
 enum { NANOMQ_FILE_BYTES_MAX = 4 * 1024 * 1024, NANOMQ_DEPTH_MAX = 32 };
 
+constexpr size_t KEY_PATH_MAX = 300;
+
+/* conf_value._state of NanoMQ's tree, which is never resolved. Its _resolved holds the remark. */
+enum { UNSEEN, ENTERED, TAKEN, WRONG_GUARD };
+
 struct reader {
     struct conf_arena  *arena;
     struct conf_report *report;
@@ -53,6 +58,12 @@ void remark(struct reader *r, struct conf_value *v, enum conf_severity severity,
     PRINTF_LIKE(4, 5);
 /* A notice for each of the space-separated keys that is there. */
 void remark_no_effect(struct reader *r, struct conf_value *object, const char *keys, const char *why);
+/* A warning for a value of a listener with which NanoMQ does not start. The listener refuses every client. */
+void remark_wrong_guard(struct reader *r, struct conf_value *v, const char *why);
+/* The key of member or item i of `v`, whose own key is `path`. */
+void write_member_path(char out[static KEY_PATH_MAX], const char *path, const struct conf_value *v, size_t i);
+/* Whether NanoMQ is known to do nothing with a key that no translation has taken. */
+bool is_ignored_by_nanomq(const char *path);
 void report_keys(struct reader *r);
 
 /* ---- reader.c: setting keys. A new value has the file and line of `origin`, or else of its object. ---- */
@@ -80,6 +91,7 @@ void translate_auth(struct reader *r);
 void translate_bridges(struct reader *r);
 void translate_webhook(struct reader *r);
 void translate_rules(struct reader *r);
+void translate_unknown_guards(struct reader *r); /* after the others */
 
 /* bridges.c: "mqtt-tcp://h:p" as "mqtt://h:p"; NULL for QUIC and unknown schemes. */
 const char *bridge_address(struct reader *r, const char *url);

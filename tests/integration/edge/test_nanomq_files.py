@@ -17,7 +17,7 @@ def check(folder, text, verb="check", env=None):
 
 def test_the_report_names_each_key_without_effect(tmp_path):
     lines = {
-        "mqtt.allow_anonymous = false": "warning nanomq.conf:1 mqtt.allow_anonymous: is ignored, as by NanoMQ: it looks like protection",
+        "mqtt.allow_anonymous = false": "warning nanomq.conf:1 mqtt.allow_anonymous: is an unknown key, and is ignored: it looks like protection",
         "mqtt.retry_interval = 60": "warning nanomq.conf:2 mqtt.retry_interval: is ignored, as by NanoMQ, and the default applies",
         "http_server.enable = false": "warning nanomq.conf:3 http_server.enable: is ignored, as by NanoMQ: the REST API IS STARTED",
         'auth.password { a = "b" }': "warning nanomq.conf:4 auth.password: PROTECTS NOTHING",
@@ -53,6 +53,13 @@ def test_the_report_names_each_key_without_effect(tmp_path):
 def test_a_broken_file_gets_file_line_and_cause(tmp_path, text, error):
     result = check(tmp_path, text)
     assert result.returncode == 1 and error in result.stdout, result.stdout + result.stderr
+
+
+def test_a_bridge_s_own_cache_replaces_the_common_one(tmp_path):
+    text = "bridges.mqtt.cache.disk_cache_size = 111\n" + BRIDGE
+    assert "max_buffer_records = 111" in check(tmp_path, text % "", "convert").stdout
+    own = check(tmp_path, text % "cache.disk_cache_size = 222, conn_properties.request_response_information = 1", "convert")
+    assert "max_buffer_records = 222" in own.stdout and "request_response_information" in own.stdout and "unknown" not in own.stderr
 
 
 def test_a_rule_in_triple_quotes_can_be_pasted(tmp_path):

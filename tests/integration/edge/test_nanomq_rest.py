@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from support.mqtt.mqtt_raw import DISCONNECT, Client
 from support.nodes.broker import binary
 from support.nodes.edge import FREE_DASHBOARD_PORT, LOOPBACK, REST, Edge, edge_command, mqtt
 from support.servers.mqtt_peers import Upstream
@@ -166,3 +167,21 @@ def test_start_restart_and_stop_under_the_name_nanomq(tmp_path):
         pid_file.write_text(str(bystander.pid))    # as a crash leaves it
         assert nanomq("stop").returncode == 1
     assert bystander.returncode == 0
+
+
+def test_a_listed_user_disconnects_a_client_and_its_session_stays():
+    def basic(login):
+        return "Basic " + base64.b64encode(login.encode()).decode()
+
+    persistent = {"clean": False, "properties": {"session_expiry_interval": 3600}}
+    with Edge(LOOPBACK + 'http_server { ip_addr = "127.0.0.1", port = 0, users = [{ username = a, password = "hush-1" },'
+              ' { username = b, password = "hush-2" }, { username = a, password = "hush-3" }] }') as b:
+        assert [b.rest("GET", "/nodes", authorization=basic(login))[0] for login in ("a:hush-1", "b:hush-2", "a:hush-2", "a:hush-3", "admin:")] == [
+            200, 200, 401, 401, 401]
+        assert "hush" not in json.dumps(b.rest("GET", "/configuration", authorization=basic("a:hush-1")))
+        with mqtt(b.port(), "line/1", "t", **persistent) as c:
+            assert b.rest("DELETE", "/clients/line%2F1", authorization=basic("a:hush-1")) == (200, {"code": 0})
+            assert c.expect(DISCONNECT).code == 0x98
+        assert b.rest("DELETE", "/clients/nobody", authorization=basic("a:hush-1"))[1]["code"] == 112
+        with Client(b.port()) as c:
+            assert c.connect("line/1", **persistent).session_present
