@@ -29,7 +29,11 @@ execute_process(COMMAND getent group dialout OUTPUT_VARIABLE entry)
 string(REGEX MATCH "^dialout" SERIAL_GROUP "${entry}")
 configure_file("${SOURCE}/conf/deploy/mainspring.service" "${BUILD}/mainspring.service" @ONLY)
 file(INSTALL "${BUILD}/mainspring.service" DESTINATION "${prefix}/lib/systemd/system")
-file(INSTALL "${SOURCE}/conf/deploy/prometheus" "${SOURCE}/conf/deploy/grafana" DESTINATION "${prefix}/${DATADIR}/mainspring")
+# These two are links into the chart, and file(INSTALL) would copy the links.
+file(INSTALL "${SOURCE}/conf/deploy/prometheus" DESTINATION "${prefix}/${DATADIR}/mainspring" PATTERN mainspring.rules.yml EXCLUDE)
+set(chart_files "${SOURCE}/conf/deploy/helm/mainspring/files")
+file(INSTALL "${chart_files}/alerts.yml" DESTINATION "${prefix}/${DATADIR}/mainspring/prometheus" TYPE FILE RENAME mainspring.rules.yml)
+file(INSTALL "${chart_files}/dashboard.json" DESTINATION "${prefix}/${DATADIR}/mainspring/grafana" TYPE FILE RENAME mainspring.json)
 file(INSTALL "${SOURCE}/conf/mainspring.conf" "${SOURCE}/conf/reference.md" DESTINATION "${prefix}/${DATADIR}/doc/mainspring")
 execute_process(COMMAND "${SOURCE}/conf/deploy/manual/build.py" pages "$ENV{DESTDIR}${prefix}/${DATADIR}/doc/mainspring/docs"
     COMMAND_ERROR_IS_FATAL ANY)

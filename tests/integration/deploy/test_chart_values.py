@@ -40,6 +40,7 @@ def test_every_value_that_a_template_reads_has_a_default_and_a_schema():
 def test_the_chart_ships_the_alert_rules_and_the_dashboard():
     assert yaml.safe_load((CHART / "files/alerts.yml").read_text())["groups"]
     assert json.loads((CHART / "files/dashboard.json").read_text())["panels"]
+    assert [file for file in CHART.rglob("*") if file.is_symlink()] == []    # Flux leaves them out
 
 
 @pytest.mark.parametrize("variables, host", [

@@ -34,7 +34,7 @@ metadata:
   {{- include "mainspring.metadata" (list . "") | nindent 2 }}
     {{- with .Values.metrics.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+  {{- .Files.Get "files/alerts.yml" | required "files/alerts.yml is missing from this copy of the chart" | nindent 2 }}
 {{- if (include "mainspring.export" . | fromJson).enabled }}
 {{- $job := printf "{namespace=%q, cronjob=\"%s-backup\"}" .Release.Namespace (include "mainspring.fullname" .) }}
 ---
@@ -66,5 +66,5 @@ metadata:
   {{- include "mainspring.metadata" (list . "-grafana") | nindent 2 }}
     grafana_dashboard: "1"
 data:
-  mainspring.json: {{ .Files.Get "files/dashboard.json" | toJson }}
+  mainspring.json: {{ .Files.Get "files/dashboard.json" | required "files/dashboard.json is missing from this copy of the chart" | toJson }}
 {{- end }}
