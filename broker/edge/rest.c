@@ -119,7 +119,8 @@ static bool is_login_of(struct view given, const char *username, const char *pas
     bool          is;
 
     buffer_printf(&wanted, "%s:%s", username, password);
-    is = *password && given.len == buffer_len(&wanted) && CRYPTO_memcmp(given.p, buffer_view(&wanted).p, given.len) == 0;
+    is =
+        *password && given.len == buffer_len(&wanted) && CRYPTO_memcmp(given.p, buffer_view(&wanted).p, given.len) == 0;
     buffer_fini(&wanted);
     return is;
 }

@@ -320,7 +320,9 @@ void rest_client_disconnect(struct rest_call *c)
     int     status = ask_about_client(c, "GET", "", &client);
 
     if (status == 200)
-        status = json_is_true(json_object_get(client, "connected")) ? ask_about_client(c, "POST", "/disconnect", &answer) : 404;
+        status = json_is_true(json_object_get(client, "connected"))
+                     ? ask_about_client(c, "POST", "/disconnect", &answer)
+                     : 404;
     if (status == 204)
         rest_reply(c, nullptr);
     else if (status == 404)

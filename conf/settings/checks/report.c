@@ -141,10 +141,22 @@ static const struct conf_value *nearest_value(const struct conf_value *root, con
     return found;
 }
 
+/* The key of an unknown guard is that of a nanomq.conf, and its entry has its line. */
+static const struct conf_value *value_for_report(const struct conf *c, const char *key)
+{
+    const struct conf_value *guards = conf_value_at(c->_tree, "edge.unknown_guards");
+
+    for (size_t i = 0; guards && i < min_size(guards->count, c->edge.unknown_guards_count); i++) {
+        if (strcmp(c->edge.unknown_guards[i].key, key) == 0)
+            return guards->items[i];
+    }
+    return nearest_value(c->_tree, key);
+}
+
 void conf_report_at(struct conf_report *r, const struct conf *c, enum conf_severity severity, const char *key,
                     const char *fmt, ...)
 {
-    const struct conf_value *v = nearest_value(c->_tree, key);
+    const struct conf_value *v = value_for_report(c, key);
     char                     message[1024];
     va_list                  args;
 

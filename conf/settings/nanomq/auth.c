@@ -109,8 +109,8 @@ static bool listens_beyond_loopback(struct reader *r)
             struct conf_value *listener = types->items[i]->items[k];
             struct view        bind = view_of(peek(listener, "bind")->text);
 
-            if (!peek(listener, "authentication") && strcmp(peek(listener, "enable")->text, "true") == 0 && !view_starts_with(bind, VIEW("127.")) &&
-                !view_starts_with(bind, VIEW("[::1]")))
+            if (!peek(listener, "authentication") && strcmp(peek(listener, "enable")->text, "true") == 0 &&
+                !view_starts_with(bind, VIEW("127.")) && !view_starts_with(bind, VIEW("[::1]")))
                 return true;
         }
     }

@@ -145,7 +145,8 @@ static void translate_forwards(struct reader *r, const char *name, struct conf_v
     put_text(r, action, "parameters.retain", "${retain}");
     put_word(r, action, "resource_opts.inflight_window", "%d", BATCH);
     if (limit) {
-        remark(r, peek(from, "cache.disk_cache_size"), CONF_NOTICE, "a full queue drops its oldest messages, as in NanoMQ");
+        remark(r, peek(from, "cache.disk_cache_size"), CONF_NOTICE,
+               "a full queue drops its oldest messages, as in NanoMQ");
         put_word(r, action, "resource_opts.max_buffer_records", "%u", (unsigned)min_u64(limit, UINT32_MAX - 1));
         put_text(r, action, "resource_opts.overflow", "drop_oldest");
     }

@@ -133,7 +133,7 @@ static struct conf_value *put_listener(struct reader *r, const char *type, const
 {
     struct conf_value *to = put_object(r, r->out, reader_printf(r, "listeners.%s", type), name, from);
     struct conf_value *bind = take_scalar(r, from, "bind");
-    const char        *address = bind ? bind->text : reader_printf(r, "%s:%s", r->default_host, default_port);
+    const char        *address = bind ? bind->text : reader_printf(r, "%s:%s", r->listener_host, default_port);
     const char        *scheme_end = strstr(address, "://"), *path;
 
     address = scheme_end ? scheme_end + 3 : address;
@@ -223,10 +223,11 @@ static const struct conf_value *put_rest_users(struct reader *r, struct conf_val
         const char        *name = take_text(r, user, "username", ""), *password = take_text(r, user, "password", "");
         bool               is_usable = *name && *password && !strchr(name, ':');
 
-        for (size_t k = 0; k < list->count; k++)
+        for (size_t k = 0; k < count_of(list); k++)
             is_usable &= strcmp(peek(list->items[k], "username")->text, name) != 0;
         if (!is_usable) {
-            remark(r, user, CONF_WARNING, "is ignored, as by NanoMQ: it needs a password, and a new name without a colon");
+            remark(r, user, CONF_WARNING,
+                   "is ignored, as by NanoMQ: it needs a password, and a new name without a colon");
             continue;
         }
         to = append_object(r, list, user);

@@ -46,7 +46,7 @@ static void find_listener_guards(struct reader *r, const char *type)
     for (size_t i = 0; section && section->type == CONF_V_OBJECT && i < section->count; i++) {
         const char *name = section->keys[i];
         bool        is_named = section->items[i]->_state == ENTERED && strcmp(name, "default") != 0 &&
-                        conf_value_get(translated, view_of(name));
+                               conf_value_get(translated, view_of(name));
 
         write_member_path(inner, path, section, i);
         find_guards(r, section->items[i], inner, is_named ? reader_printf(r, "%s:%s", type, name) : type);

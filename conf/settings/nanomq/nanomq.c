@@ -344,12 +344,15 @@ struct conf_value *nanomq_read(struct nanomq *n, struct hocon *h)
 {
     struct reader      r = { .arena = &h->arena, .report = h->report, .vin = variable(n, "VIN"), .random_id = n->random_id };
     size_t             errors = h->report->errors;
-    struct conf_value *own;
+    struct conf_value *own, *anonymous;
 
     if (!read_settings(n, &r))
         return NULL;
     r.vin = r.vin ? r.vin : "";
     r.default_host = n->file ? "0.0.0.0" : "127.0.0.1";
+    anonymous = peek(r.in, "auth.allow_anonymous");
+    r.listener_host =
+        conf_value_is_scalar(anonymous) && strcmp(anonymous->text, "true") == 0 ? "0.0.0.0" : r.default_host;
     r.out = conf_value_new(r.arena, CONF_V_OBJECT, r.in->file, 0);
     translate_broker(&r);
     translate_auth(&r);

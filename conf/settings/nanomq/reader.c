@@ -118,7 +118,7 @@ void remark_no_effect(struct reader *r, struct conf_value *object, const char *k
 
 void remark_wrong_guard(struct reader *r, struct conf_value *v, const char *why)
 {
-    remark(r, v, CONF_WARNING, "%s", why);
+    v->_resolved = conf_value_string(r->arena, why, "", CONF_WARNING);
     v->_state = WRONG_GUARD;
 }
 

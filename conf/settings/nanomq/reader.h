@@ -24,7 +24,8 @@ struct reader {
     struct conf_value  *out;          /* Mainspring's */
     const char         *vin;          /* NANOMQ_VIN, or "" */
     const char         *random_id;    /* for client IDs that the file leaves open */
-    const char         *default_host; /* of a listener or server whose address is left open */
+    const char         *default_host; /* of the REST server, if its address is left open */
+    const char         *listener_host; /* the same for MQTT; without a file, NANOMQ_ALLOW_ANONYMOUS=true opens it */
 };
 
 /* ---- syntax.c, flat.c: text into r->in; false after an error in the report ---- */

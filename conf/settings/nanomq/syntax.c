@@ -4,6 +4,7 @@
  * It differs from the dialect of hocon.h: a newline separates array elements, an unquoted value may hold any character
  * but , { } [ ] and a quote, and there are no substitutions. Triple quotes are read as in hocon.h, for the SQL of rules.
  */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -47,6 +48,10 @@ bool nanomq_read_file(struct reader *r, const char *path, const struct conf_valu
         for (char *end = copy; !has_line_feeds && (end = strchr(end, '\r'));) /* its lines end with CR alone */
             *end = '\n';
         *text = view_of(copy);
+    } else if (access(path, R_OK) != 0 && errno == EACCES) {
+        conf_report_add(r->report, CONF_ERROR, from ? from->file : path, from ? from->line : 0, NULL,
+                        "cannot read %s: %s; the broker runs as user %u: chown %u %s", path, f.error,
+                        (unsigned)geteuid(), (unsigned)geteuid(), path);
     } else {
         conf_report_add(r->report, CONF_ERROR, from ? from->file : path, from ? from->line : 0, NULL,
                         "cannot read %s: %s", path, f.error);

@@ -58,7 +58,7 @@ def test_the_http_service_judges_the_certificate_s_name():
     asked, statuses = [], [403, 200]
 
     def login(request):
-        asked.append(dict(parse_qsl(request[3] if isinstance(request[3], str) else request[3].decode())))
+        asked.append(dict(parse_qsl(request[3].decode())))
         return statuses.pop(), None
 
     with HttpAuth({"/login": login}) as server, Edge(LOOPBACK + tls_listener("verify_peer = true, peer_cert_as_username = cn") + f"""
@@ -99,7 +99,7 @@ def test_an_unknown_key_in_auth_closes_every_listener():
 
 @pytest.mark.parametrize("text, exit_code, line", [
     ("auth.alow_anonymous = false", 1, "nanomq.conf:2 auth.alow_anonymous: is an unknown key"),
-    ("listeners.max_connections = 5", 1, "refuses every MQTT client"),
+    ("listeners.max_connections = 5", 1, "error nanomq.conf:2 listeners.max_connections: the node starts with an alarm and refuses every MQTT"),
     ('listeners.ws { bind = "127.0.0.1:0", origins = [a] }', 1, "listeners.ws.origins: the node starts with an alarm and refuses every client of"),
     ('listeners.tcp.mount_point = "$SYS"', 1, "nanomq.conf:2 listeners.tcp.mount_point: must be a topic"),
     ("peer_cert_as_username = cn", 1, "peer_cert_as_username: needs verify_peer = true"),

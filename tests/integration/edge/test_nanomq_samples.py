@@ -24,7 +24,7 @@ mqtt = {
     max_awaiting_rel = 10s
 }
 listeners {
-  tcp {bind = "127.0.0.1:0", backlog = 8}
+  tcp {bind = "127.0.0.1:0"}
   ws {bind = "127.0.0.1:0"}
 }
 http_server {
@@ -75,7 +75,6 @@ auth {
   allow_anonymous = false
   no_match = deny
   deny_action = disconnect
-  jwt { algorithm = "RS256" }
   http_auth = {
     auth_req {
       url = "URL/login"
@@ -116,7 +115,7 @@ def test_a_gateway_with_a_bridge():
             assert plc.message().payload == b"180"
         assert b.port("ws:default") and b.rest("GET", "/reload")[1]["data"]["msq_len"] == 4000000
         eventually(lambda: (b.folder / "hall.log").read_text())
-        assert [key for key in ("mqtt.session", "listeners.tcp.backlog", "auth.cache", "sqlite.max_file_size") if key not in b.log_text()] == []
+        assert [key for key in ("mqtt.session", "auth.cache", "sqlite.max_file_size") if key not in b.log_text()] == []
 
 
 def test_an_application_with_http_authentication_and_a_webhook():
@@ -131,7 +130,7 @@ def test_an_application_with_http_authentication_and_a_webhook():
             device.publish("theirs", "x")
             assert device.expect(DISCONNECT).code == 0x87
         eventually(lambda: {json.loads(r[3])["action"] for r in server.asked if r[:2] == ("POST", "/events")} == {"client_connected", "message_publish"})
-        assert "mqtt.allow_anonymous" in b.log_text() and "auth.jwt" in b.log_text()
+        assert "mqtt.allow_anonymous" in b.log_text()
 
 
 def test_a_websocket_bind_without_a_path_serves_the_root_and_mqtt():
