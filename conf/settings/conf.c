@@ -15,6 +15,7 @@
 #include "conf/settings/compat/old_forms.h"
 #include "conf/settings/compat/renamed_keys.h"
 #include "conf/settings/features/anonymous_access.h"
+#include "conf/settings/features/listener_address.h"
 #include "conf/settings/features/managed.h"
 #include "conf/settings/features/topic_rules.h"
 #include "conf/settings/hocon/edit.h"
@@ -240,6 +241,7 @@ static struct conf *build(struct hocon *h, const struct conf_source *src, struct
     set_folders(c, src, &h->arena);
     enable_audit_for_devices(c);
     follow_crl_opt_outs(c);
+    conf_apply_listener_address(c, h->report);
     conf_limit_anonymous_access(c, src->nanomq != NULL, &h->arena, h->report);
     keep_sessions_as_long_as_messages(c);
     if (!src->skips_secret_files)

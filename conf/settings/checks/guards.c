@@ -35,6 +35,19 @@ static const struct {
       "firewall, and remove the key" },
     { "dashboard.password_expired_time", "0 0s 0ms 0m 0h 0d", CONF_GUARD_NOTHING,
       "dashboard passwords do not expire, and nobody is asked to change one" },
+    { "dashboard.password_login", "both", CONF_GUARD_LOGINS,
+      "SCRAM logins to the dashboard are not supported, so logins with a password are refused; use HTTPS, and remove "
+      "the key" },
+    { "node.trusted_certs", "system_default", CONF_GUARD_CONNECTORS,
+      "the system's certificates cannot be replaced here, so no connector connects; name the file in each "
+      "ssl.cacertfile, also of authenticators and sources, and remove the key" },
+    { "flapping_detect.by_username", "none", CONF_GUARD_NOTHING, "only client IDs are banned for flapping; see quotas" },
+    { "flapping_detect.by_peerhost", "none", CONF_GUARD_NOTHING,
+      "only client IDs are banned for flapping; see max_conn_rate_per_address of the listeners" },
+    { "mqtt.max_connect_packet_size", "1MB 1048576 256MB", CONF_GUARD_NOTHING,
+      "a CONNECT has no limit of its own; see mqtt.max_packet_size" },
+    { "mqtt.max_connect_user_properties", "100 infinity", CONF_GUARD_NOTHING,
+      "the user properties of a CONNECT are not counted; see mqtt.max_packet_size" },
 };
 
 static bool is_harmless(const struct conf_value *v, const char *harmless)
@@ -42,6 +55,69 @@ static bool is_harmless(const struct conf_value *v, const char *harmless)
     if (!v || !conf_value_is_scalar(v))
         return !v || conf_value_asks_for_nothing(v);
     return !v->text[0] || conf_words_include(harmless, view_of(v->text));
+}
+
+/* Those of `guards`, node-wide and in each zone. */
+static void find_listed_guards(struct conf *c, struct conf_arena *a, struct conf_report *r)
+{
+    const struct conf_value *zones = conf_member(c->_tree, "zones");
+    char                     key[KEY_MAX];
+
+    for (size_t i = 0; i < ARRAY_LEN(guards); i++) {
+        if (!is_harmless(conf_value_at(c->_tree, guards[i].key), guards[i].harmless))
+            conf_guard_add(c, a, r, guards[i].scope, NULL, guards[i].key, guards[i].message);
+        for (uint32_t k = 0; conf_is_object(zones) && k < zones->count; k++) {
+            (void)snprintf(key, sizeof(key), "zones.%.300s.%s", zones->keys[k], guards[i].key);
+            if (guards[i].scope == CONF_GUARD_NOTHING &&
+                !is_harmless(conf_value_at(zones->items[k], guards[i].key), guards[i].harmless))
+                conf_guard_add(c, a, r, CONF_GUARD_NOTHING, nullptr, key, guards[i].message);
+        }
+    }
+}
+
+bool conf_restricts_signatures(const struct conf_value *v)
+{
+    if (!v || conf_value_is_scalar(v))
+        return v && *v->text && !strstr(v->text, "default");
+    for (uint32_t i = 0; i < v->count; i++) {
+        if (!conf_restricts_signatures(v->items[i]))
+            return false;
+    }
+    return v->count > 0;
+}
+
+static void find_signature_algs(struct conf *c, struct conf_arena *a, struct conf_report *r, const char *listener,
+                                const struct conf_value *written, const struct conf_ssl_options *o)
+{
+    char key[KEY_MAX + 40];
+
+    (void)snprintf(key, sizeof(key), "%s.ssl_options.signature_algs", listener);
+    if (conf_restricts_signatures(conf_value_at(written, "ssl_options.signature_algs")))
+        conf_guard_add(c, a, r, CONF_GUARD_TLS, o, key,
+                       "signature schemes cannot be restricted, so this listener refuses every client; remove the key "
+                       "to run with OpenSSL's");
+}
+
+static void find_signature_algs_of_connectors(struct conf *c, struct conf_arena *a, struct conf_report *r)
+{
+    char key[KEY_MAX];
+
+    for (uint32_t i = 0; conf_is_object(c->connectors) && i < c->connectors->count; i++) {
+        const struct conf_value *named = c->connectors->items[i];
+
+        for (uint32_t k = 0; conf_is_object(named) && k < named->count; k++) {
+            if (!conf_restricts_signatures(conf_value_at(named->items[k], "ssl.signature_algs")))
+                continue;
+            (void)snprintf(key, sizeof(key), "connectors.%.100s.%.300s.ssl.signature_algs", c->connectors->keys[i],
+                           named->keys[k]);
+            conf_guard_add(c, a, r, CONF_GUARD_NOTHING, nullptr, key, "signature schemes are not restricted");
+        }
+    }
+}
+
+static const struct conf_value *listener_as_written(const struct conf *c, const struct conf_listener *l)
+{
+    return conf_member(conf_member(conf_member(c->_tree, "listeners"), conf_listener_type_name(l->type)), l->name);
 }
 
 static void find_managed_certs(struct conf *c, struct conf_arena *a, struct conf_report *r, const char *listener,
@@ -116,12 +192,9 @@ static void guard_unknown_keys(const struct open_listener *o, const struct conf_
 static void find_unknown_tls_keys(struct conf *c, struct conf_arena *a, struct conf_report *r, const char *listener,
                                   const struct conf_listener *l)
 {
-    const struct conf_value *of_type =
-        conf_value_get(conf_value_at(c->_tree, "listeners"), view_of(conf_listener_type_name(l->type)));
-
     if (l->enable_authn == CONF_AUTHN_OFF && !conf_listener_requires_certificate(l))
         guard_unknown_keys(&(struct open_listener){ c, a, r, listener, l }, conf_schema_listener(), "",
-                           conf_value_get(of_type, view_of(l->name)));
+                           listener_as_written(c, l));
 }
 
 static void close_for_unknown_guard(struct conf *c, struct conf_arena *a, struct conf_report *r,
@@ -133,7 +206,7 @@ static void close_for_unknown_guard(struct conf *c, struct conf_arena *a, struct
 
     if (!*g->listeners)
         conf_guard_add(c, a, r, CONF_GUARD_CLIENTS, nullptr, g->key,
-                       "this key of nanomq.conf may be meant to keep clients out, and cannot be applied, so every MQTT "
+                       "this unknown key or wrong value may be meant to keep clients out, so every MQTT "
                        "client is refused; correct or remove it");
     for (const struct conf_listener *l = c->listeners; l < c->listeners + c->listeners_count; l++) {
         bool is_meant = names_one ? l->type == type && strcmp(l->name, name) == 0
@@ -141,30 +214,42 @@ static void close_for_unknown_guard(struct conf *c, struct conf_arena *a, struct
 
         if (l->enable && is_meant)
             conf_guard_add(c, a, r, CONF_GUARD_TLS, &l->ssl_options, g->key,
-                           "this key of nanomq.conf may be meant to keep clients out, and cannot be applied, so its "
+                           "this unknown key or wrong value may be meant to keep clients out, so its "
                            "listener refuses every client; correct or remove it");
     }
 }
 
 /* A plugin can do anything. Only its name tells whether it is about access. */
+static void guard_plugin(struct conf *c, struct conf_arena *a, struct conf_report *r, const char *key, const char *name)
+{
+    if (strstr(name, "auth") || strstr(name, "acl") || strstr(name, "quota"))
+        conf_guard_add(c, a, r, CONF_GUARD_CLIENTS, NULL, key,
+                       "plugins are not supported, and this one controls access, so every MQTT client is refused; "
+                       "use an authenticator, a source or quotas, and remove or disable the plugin");
+    else
+        conf_guard_add(c, a, r, CONF_GUARD_NOTHING, NULL, key,
+                       "plugins are not supported: if this one is meant to keep clients out, it does not");
+}
+
 static void find_plugins(struct conf *c, struct conf_arena *a, struct conf_report *r)
 {
     const struct conf_value *states = conf_value_as_array(a, conf_value_at(c->_tree, "plugins.states"));
+    const struct conf_value *pinned = conf_value_at(c->_tree, "node.pinned_plugins");
     char                     key[KEY_MAX];
 
     for (uint32_t i = 0; states && states->type == CONF_V_ARRAY && i < states->count; i++) {
         const struct conf_value *name = conf_value_get(states->items[i], VIEW("name_vsn"));
 
-        if (!conf_value_is_scalar(name) || conf_value_asks_for_nothing(states->items[i]))
-            continue;
         (void)snprintf(key, sizeof(key), "plugins.states.%u", i + 1);
-        if (strstr(name->text, "auth") || strstr(name->text, "acl") || strstr(name->text, "quota"))
-            conf_guard_add(c, a, r, CONF_GUARD_CLIENTS, NULL, key,
-                           "plugins are not supported, and this one controls access, so every MQTT client is refused; "
-                           "use an authenticator, a source or quotas, and remove or disable the plugin");
-        else
-            conf_guard_add(c, a, r, CONF_GUARD_NOTHING, NULL, key,
-                           "plugins are not supported: if this one is meant to keep clients out, it does not");
+        if (conf_value_is_scalar(name) && !conf_value_asks_for_nothing(states->items[i]))
+            guard_plugin(c, a, r, key, name->text);
+    }
+    if (conf_value_is_scalar(pinned) && *pinned->text)
+        guard_plugin(c, a, r, "node.pinned_plugins", pinned->text);
+    for (uint32_t i = 0; pinned && i < pinned->count; i++) {
+        (void)snprintf(key, sizeof(key), "node.pinned_plugins.%u", i + 1);
+        if (conf_value_is_scalar(pinned->items[i]))
+            guard_plugin(c, a, r, key, pinned->items[i]->text);
     }
 }
 
@@ -172,21 +257,23 @@ void conf_find_feature_guards(struct conf *c, struct conf_arena *a, struct conf_
 {
     char key[KEY_MAX];
 
-    for (size_t i = 0; i < ARRAY_LEN(guards); i++) {
-        if (!is_harmless(conf_value_at(c->_tree, guards[i].key), guards[i].harmless))
-            conf_guard_add(c, a, r, guards[i].scope, NULL, guards[i].key, guards[i].message);
-    }
+    find_listed_guards(c, a, r);
+    find_signature_algs_of_connectors(c, a, r);
     for (size_t i = 0; i < c->listeners_count; i++) {
         const struct conf_listener *l = &c->listeners[i];
 
         conf_listener_key(l, key, sizeof(key));
         if (l->enable && (l->type == CONF_SSL || l->type == CONF_WSS)) {
             find_managed_certs(c, a, r, key, &l->ssl_options);
+            find_signature_algs(c, a, r, key, listener_as_written(c, l), &l->ssl_options);
             find_unknown_tls_keys(c, a, r, key, l);
         }
     }
-    if (c->dashboard.listeners.https.enable && c->dashboard.listeners.https.bind.port != 0)
+    if (c->dashboard.listeners.https.enable && c->dashboard.listeners.https.bind.port != 0) {
         find_managed_certs(c, a, r, "dashboard.listeners.https", &c->dashboard.listeners.https.ssl_options);
+        find_signature_algs(c, a, r, "dashboard.listeners.https", conf_value_at(c->_tree, "dashboard.listeners.https"),
+                            &c->dashboard.listeners.https.ssl_options);
+    }
     for (size_t i = 0; i < c->edge.unknown_guards_count; i++)
         close_for_unknown_guard(c, a, r, &c->edge.unknown_guards[i]);
     conf_check_bundle_uses(c, r);

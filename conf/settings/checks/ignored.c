@@ -211,6 +211,8 @@ static void find_backend_guards(const struct search *s, const struct conf_schema
                   "this is not supported, so every client that reaches this entry is refused; remove the key to run "
                   "without it");
     }
+    if (tls->enable && conf_restricts_signatures(conf_value_at(object, "ssl.signature_algs")))
+        unenforced = "signature_algs";
     if (!unenforced)
         return;
     (void)snprintf(key, sizeof(key), "%s.ssl.%s", path, unenforced);

@@ -36,6 +36,8 @@ void conf_check_exhook(struct conf *c, struct conf_arena *a, struct conf_report 
 
 /* Adds the guards of features that this build lacks to c->missing_guards. */
 void conf_find_feature_guards(struct conf *c, struct conf_arena *a, struct conf_report *r);
+/* Whether a value of signature_algs, which may be NULL, leaves out EMQX's default schemes. */
+bool conf_restricts_signatures(const struct conf_value *v);
 /* EMQX_SECURITY_PROFILE=hardened; `environment` is as environ, or NULL. */
 void conf_follow_hardened_profile(struct conf *c, char *const *environment, struct conf_arena *a,
                                   struct conf_report *r);

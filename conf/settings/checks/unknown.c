@@ -54,7 +54,6 @@ static const struct {
     { "node.proto_dist", "now cluster.proto_dist" },
     { "node.dist_listen_min", "removed with Erlang" },
     { "node.dist_listen_max", "removed with Erlang" },
-    { "flapping_detect.*", "a ban policy has no name of its own any more: flapping_detect.enable, max_count, ..." },
     { "persistent_session_store", "now durable_sessions" },
     { "session_persistence", "now durable_sessions" },
     { "durable.deletion_grace_period", "removed: unused data stays until you delete it" },
@@ -86,6 +85,34 @@ static const struct {
     { "management", "ignored key of EMQX 4; use dashboard" },
 };
 
+/* ---- keys of EMQX that need no row; its dashboard writes their defaults ---- */
+
+#define IS_A_GUARD "not supported; a value that restricts anything raises an alarm"
+
+static const struct {
+    const char *path, *keys, *notice;
+} unread[] = {
+    { "banned", "tarpit", "no effect: a banned client is refused at once" },
+    { "listeners.*.*", "tarpit", "no effect: a refused connection is closed at once" },
+    { "listeners.*.*", "allow_log_packet_data_from", "no effect: packets are not logged" },
+    { "listeners.*.*.tcp_options", "buffer_retention_strategy low_watermark", "no effect: it tunes Erlang's sockets" },
+    { "mqtt", "hibernate_after min_heap_size minor_gc_after minor_gc_every", "no effect: it tunes Erlang's processes" },
+    { "mqtt", "stats_emit_interval", "no effect: statistics are always current" },
+    { "node", "dirty_io_schedulers secret_file_max_size", "no effect" },
+    { "retainer", "max_dispatcher_queue_length reindex_delivery_action", "no effect" },
+    { "sysmon", "session", "no effect: see memory_guard" },
+    { "dashboard", "show_preview_version", "no effect" },
+    { "opentelemetry", "type", "no effect: the exporter is always the generic one" },
+    { "dashboard.sso.*", "skip_login_cookie_check", "no effect" },
+    { "dashboard", "password_login", IS_A_GUARD }, /* guards.c has this and the following */
+    { "flapping_detect", "by_peerhost by_username", IS_A_GUARD },
+    { "mqtt", "max_connect_packet_size max_connect_user_properties", IS_A_GUARD },
+    { "node", "pinned_plugins trusted_certs", IS_A_GUARD },
+    { "listeners.*.*.ssl_options", "signature_algs", IS_A_GUARD },
+    { "dashboard.listeners.https.ssl_options", "signature_algs", IS_A_GUARD },
+    { "connectors.*.*.ssl", "signature_algs", IS_A_GUARD },
+};
+
 static struct view take_name(struct view *path)
 {
     size_t      dot = view_find(*path, '.');
@@ -108,16 +135,34 @@ static bool matches(const char *pattern, struct view path)
     return p.len == 0 && path.len == 0;
 }
 
-static const char *find_renamed(struct view path)
+static struct view without_zone(struct view path)
 {
     if (view_starts_with(path, VIEW("zones."))) {
         (void)take_name(&path);
         (void)take_name(&path);
     }
+    return path;
+}
+
+static const char *find_renamed(struct view path)
+{
     for (size_t i = 0; i < ARRAY_LEN(renamed); i++)
-        if (matches(renamed[i].path, path))
+        if (matches(renamed[i].path, without_zone(path)))
             return renamed[i].now;
     return NULL;
+}
+
+/* The notice about such a key, or NULL. */
+static const char *find_unread(const char *key)
+{
+    const char *dot = strrchr(key, '.');
+
+    for (size_t i = 0; dot && i < ARRAY_LEN(unread); i++) {
+        if (conf_key_is_listed(unread[i].keys, dot + 1) &&
+            matches(unread[i].path, without_zone((struct view){ key, (size_t)(dot - key) })))
+            return unread[i].notice;
+    }
+    return nullptr;
 }
 
 /* ---- the nearest key ---- */
@@ -223,6 +268,8 @@ void conf_unknown_check(struct conf_report *r, const struct conf_schema *s, cons
     now = find_renamed(buffer_view(&full));
     if (now)
         conf_report_add(r, CONF_WARNING, v->file, v->line, text, "%s", now);
+    else if (find_unread(text))
+        conf_report_add(r, CONF_NOTICE, v->file, v->line, text, "%s", find_unread(text));
     else
         warn_unknown(r, s, path, key, text, v);
     buffer_fini(&full);
@@ -267,7 +314,7 @@ static size_t count_key(const struct conf_value *v, struct view key)
 /* Keys of EMQX's listeners, authenticators and sources that no row declares, and the state that its answers add. */
 static bool is_key_of_emqx(const char *key)
 {
-    static const char keys[] = "acl_rule_attribute acl_ttl_attribute all_attribute allow_log_packet_data_from "
+    static const char keys[] = "acl_rule_attribute acl_ttl_attribute all_attribute "
                                "allowed_hosts auto_reconnect bind_password cacerts delay_send hostname_resolution "
                                "is_superuser_attribute max_retries oauth2 password_attribute pool_type "
                                "prepare_statement publish_attribute request retry_interval subscribe_attribute "
@@ -284,7 +331,7 @@ bool conf_key_may_be_misspelt(const struct conf_schema *s, const char *name, con
         if (strcmp(s->rows[i].name, name) == 0)
             return false;
     }
-    return !find_renamed(view_of(key)) && !is_key_of_emqx(key);
+    return !find_renamed(view_of(key)) && !find_unread(key) && !is_key_of_emqx(key);
 }
 
 bool conf_issue_is_new_key(const struct conf_issue *issue, const struct conf_value *before,

@@ -60,11 +60,35 @@ static struct conf_value *mqtt_section(struct conf_arena *a, struct conf_value *
     return mqtt;
 }
 
+/* Since EMQX 6.3 the policy stands in by_clientid, which wins over the keys beside it. */
 static struct conf_value *flapping_detect(struct conf_arena *a, struct conf_value *v)
 {
+    struct conf_value *policy = conf_member(v, "by_clientid");
+
+    if (conf_is_object(policy)) {
+        v = conf_without(a, v, "by_clientid window_time max_count ban_time");
+        return conf_with_text(a, conf_value_merge(a, v, policy), "enable", "true");
+    }
+    if (has_text(v, "by_clientid", "none")) /* in a zone, it also overrides the node's policy */
+        v = conf_with(a, conf_member(v, "enable") ? v : conf_with_text(a, v, "enable", "false"), "by_clientid",
+                      nullptr);
     if (!has_text(v, "window_time", "disable"))
         return v;
     return conf_with_text(a, conf_with(a, v, "window_time", NULL), "enable", "false");
+}
+
+/* Both defaults follow the profile. */
+static struct conf_value *backend_failures(struct conf_arena *a, struct conf_value *v)
+{
+    static const char key[] = "ignore_backend_failures";
+
+    return has_text(v, key, "per_security_profile") ? conf_with(a, v, key, nullptr) : v;
+}
+
+/* A TLS client without a cacertfile trusts the system's certificates. */
+static struct conf_value *client_tls(struct conf_arena *a, struct conf_value *ssl)
+{
+    return has_text(ssl, "cacertfile", "system_default") ? conf_with(a, ssl, "cacertfile", nullptr) : ssl;
 }
 
 /* A list of texts as one text with commas: an element of access_rules may hold several rules. */
@@ -194,6 +218,16 @@ static const struct {
     { "authentication", chain_of_one },
     { "listeners.*.*.authentication", chain_of_one },
     { "listeners.*.*.access_rules", comma_separated },
+    { "authentication_settings", backend_failures },
+    { "authorization", backend_failures },
+    { "authentication.*.ssl", client_tls },
+    { "listeners.*.*.authentication.*.ssl", client_tls },
+    { "authorization.sources.*.ssl", client_tls },
+    { "connectors.*.*.ssl", client_tls },
+    { "connectors.*.*.oauth2.ssl", client_tls },
+    { "dashboard.sso.*.ssl", client_tls },
+    { "exhook.servers.*.ssl", client_tls },
+    { "opentelemetry.exporter.ssl_options", client_tls },
     { "node", node_name },
     { "mqtt", mqtt_section },
     { "zones.*.mqtt", mqtt_section },
