@@ -8,6 +8,7 @@
 #include "auth/authn/password_check.h"
 #include "auth/authn/password_hash.h"
 #include "auth/authn/psk.h"
+#include "auth/authn/user_file.h"
 #include "auth/authn/user_store.h"
 #include "auth/changes.h"
 #include "auth/provider.h"
@@ -87,6 +88,7 @@ void auth_start(struct conf *conf)
     revocation_start(conf);
     psk_load(conf);
     (void)alarm_deactivate(CHAINS_ALARM);
+    (void)alarm_deactivate(USER_FILE_ALARM);
     if (!has_authenticators(conf)) {
         put_in_force(NULL);
         return;

@@ -6,7 +6,9 @@
 #include <stdlib.h>
 
 #include "auth/authn/authenticator.h"
+#include "auth/authn/user_file_history.h"
 #include "auth/authn/user_store.h"
+#include "broker/lib/base/alarm.h"
 #include "broker/lib/base/csv.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/text/spreadsheet.h"
@@ -325,6 +327,17 @@ static enum status read_bootstrap_file(struct bootstrap *b, char *error, size_t 
     return st;
 }
 
+static void report_file_is_gone(const struct authn_place *place, const char *path)
+{
+    log_error(nullptr,
+              "users_file_missing path=%s reason=\"users were read from this file before, and are not stored\" "
+              "hint=\"restore it; or import its users, and set bootstrap_file to the empty string\"",
+              path);
+    if (!place->is_trial)
+        (void)alarm_activate(USER_FILE_ALARM, json_pack("{s:s}", "chain", place->group),
+                             "%s is gone, and its users are not stored", path);
+}
+
 enum status user_file_bootstrap(const struct authn_place *place, struct user_store *users, user_file_add_fn *add,
                                 char *error, size_t error_size)
 {
@@ -338,11 +351,15 @@ enum status user_file_bootstrap(const struct authn_place *place, struct user_sto
     bool        has_file = a->bootstrap_file[0] && !(is_default && a->mechanism == CONF_MECHANISM_SCRAM);
     enum status st = has_file ? read_bootstrap_file(&b, error, error_size) : ST_OK;
     bool        keeps_users = st != ST_OK && in_force && strcmp(in_force, b.path) == 0;
+    bool        is_gone = st == ST_NOT_FOUND && user_file_history_has(place->conf->data_dir, b.path);
 
+    if (is_gone && !(keeps_users && place->is_trial))
+        report_file_is_gone(place, b.path);
     if (keeps_users && !place->is_trial) {
         log_warn(NULL, "users_not_loaded reason=\"%s\" in_force=\"the users of before\"", error);
         st = ST_OK;
     } else if (st == ST_NOT_FOUND && !keeps_users && is_default) {
+        b.is_incomplete = is_gone;
         st = ST_OK;
     } else if (st == ST_NOT_FOUND && !(in_force && place->is_trial)) {
         log_warn(NULL, "users_not_loaded reason=\"%s\"", error);
@@ -350,6 +367,8 @@ enum status user_file_bootstrap(const struct authn_place *place, struct user_sto
         st = ST_OK;
     } else if (st == ST_OK && b.count > 0) {
         log_info(NULL, "users_loaded chain=%s file=%s added=%zu", place->group, a->bootstrap_file, b.count);
+        if (!place->is_trial)
+            user_file_history_add(place->conf->data_dir, b.path);
     }
     user_store_end_file(users, b.read, st == ST_OK && !keeps_users && !place->is_trial ? b.path : NULL,
                         b.is_incomplete);

@@ -10,6 +10,7 @@
 #include "bridge/azure/key_vault.h"
 #include "bridge/fleet/fleet.h"
 #include "broker/admin/admin.h"
+#include "broker/admin/settings/emqx_data.h"
 #include "broker/admin/settings/shared_settings.h"
 #include "broker/admin/settings/start_summary.h"
 #include "broker/admin/streams/collection_alarms.h"
@@ -97,7 +98,7 @@ static enum status serve_with_shared_settings(struct broker *b)
 /* A member of a cluster may wait for the others without limit, so it answers probes and `ctl` meanwhile. */
 static enum status start_broker(struct broker *b)
 {
-    enum status st = banned_file_check(b->conf) ? broker_claim_data_dir(b) : ST_INVALID;
+    enum status st = emqx_data_check(b->conf) && banned_file_check(b->conf) ? broker_claim_data_dir(b) : ST_INVALID;
 
     if (st != ST_OK)
         return st;

@@ -199,8 +199,10 @@ static void survey_settings(struct survey *s)
     tree = conf_layers_read(&h, &s->source, cluster_file, LAYER_ALL);
     if (tree)
         advise(s, tree);
-    if (conf_load(&s->source, &conf, &s->report) == ST_OK)
+    if (conf_load(&s->source, &conf, &s->report) == ST_OK) {
+        conf->node.ignore_mnesia = true; /* the folder is the one that EMQX still uses */
         dry_run(conf, &s->report);
+    }
     conf_unref(conf);
     if (tree) {
         const struct conf_value *upgraded = conf_upgrade(&h.arena, tree);

@@ -19,6 +19,7 @@
 #include "broker/admin/access/api_key_file.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/settings/changed_keys.h"
+#include "broker/admin/settings/emqx_data.h"
 #include "broker/admin/signon/signon.h"
 #include "broker/core/durable/stream/collection.h"
 #include "broker/core/placeholder.h"
@@ -367,6 +368,8 @@ static void run_steps(struct conf *conf, bool is_offline)
     collections_find_invalid(conf, step.report);
     devices_find_invalid(conf, step.report);
     check_output_files(conf);
+    begin_step("node.data_dir", CONF_WARNING);
+    (void)!emqx_data_check(conf); /* it logs why */
     begin_step("durable.encryption", CONF_WARNING);
     durable_store_check_key(&conf->durable.encryption);
     begin_step("cluster.link", CONF_WARNING);
