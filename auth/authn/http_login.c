@@ -17,6 +17,15 @@ struct question {
     bool                 remember;
 };
 
+/* An unknown placeholder stays as text, as in EMQX. In the URL it has closed the authenticator. */
+static bool request_placeholder(void *login, struct view name, struct buffer *out)
+{
+    if (template_has_name(CONF_LOGIN_PLACEHOLDERS, name))
+        return login_placeholder(login, name, out);
+    buffer_printf(out, "${%.*s}", VIEW_ARG(name));
+    return true;
+}
+
 static enum status http_open(const struct authn_place *place, void **state, char *error, size_t error_size)
 {
     const struct http_service_options o = HTTP_SERVICE_OPTIONS(place->self, "auth-http");
@@ -174,7 +183,7 @@ static enum verdict http_check(void *state, struct auth_login *l)
 
     q->server = state;
     q->login = l;
-    st = http_question_init(&q->http, q->server, login_placeholder, l, l->home);
+    st = http_question_init(&q->http, q->server, request_placeholder, l, l->home);
     if (st != ST_OK) {
         question_free(q);
         return login_refuse(l, st == ST_INVALID ? REFUSED_CHECK_DENIED : REFUSED_BACKEND_FAILED);

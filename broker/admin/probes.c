@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "broker/admin/api/api.h"
+#include "broker/admin/http/http_server.h"
 #include "broker/core/broker.h"
 #include "broker/core/node/health.h"
 #include "broker/feature/rebalance.h"
@@ -106,12 +107,7 @@ void probes_answer(void *admin, struct http_request *q, struct http_response *r)
 
         answer_verdict(r, is_ready, "not ready", buffer_view(&why));
     } else if (q->probes_only && !asks_for_status(&q->head)) {
-        answer_json(r, 404,
-                    json_pack("{s:s, s:s}", "code", "NOT_FOUND", "message",
-                              "This port serves only /livez, /readyz and /status. For the dashboard and the API, "
-                              "use the HTTPS port (dashboard.listeners.https), or bind dashboard.listeners.http to "
-                              "127.0.0.1. Behind a proxy that terminates TLS, set "
-                              "dashboard.listeners.http.behind_tls = true."));
+        answer_json(r, 404, json_pack("{s:s, s:s}", "code", "NOT_FOUND", "message", HTTP_PROBES_ONLY_TEXT));
     } else if (health_is_starting(&why)) {
         answer_during_start(admin, q, r, buffer_view(&why));
     } else {

@@ -18,6 +18,7 @@
 #include "conf/settings/nanomq/nanomq.h"
 
 #define SYSTEM_FILE "/etc/nanomq.conf"
+#define IMAGE_FILE  "/usr/local/nanomq/nanomq.conf" /* beside the program in NanoMQ's image */
 
 static const char usage[] =
     "Usage: mainspring-edge start|restart [OPTION]...   run the broker from a nanomq.conf\n"
@@ -32,9 +33,10 @@ static const char usage[] =
     "--deliver-commands\n"
     "       mainspring-edge doctor|ping|pid             check the machine and the settings; say whether it runs\n"
     "       mainspring-edge pub|sub [OPTION]...         an MQTT client; `pub --help` lists its options\n"
-    "The same commands work as `nanomq ...` and `mainspring edge ...`.\n"
+    "The same commands work as `nanomq ...` and `mainspring edge ...`. Options without a command mean start.\n"
     "Each finds the data folder as start does, so give it the same --conf or --data.\n\n"
-    "  --conf FILE, --old_conf FILE   default: NANOMQ_CONF_PATH, nanomq.conf beside the program, " SYSTEM_FILE "\n"
+    "  --conf FILE, --old_conf FILE   default: NANOMQ_CONF_PATH, nanomq.conf beside the program,\n"
+    "                                 " IMAGE_FILE ", " SYSTEM_FILE "\n"
     "  --data DIR                     the data folder\n"
     "  --set KEY=VALUE                a Mainspring setting\n"
     "  -d, --daemon                   run in the background\n"
@@ -128,6 +130,8 @@ static const char *default_file(void)
         if (access(beside, F_OK) == 0)
             return beside;
     }
+    if (access(IMAGE_FILE, F_OK) == 0)
+        return IMAGE_FILE;
     return access(SYSTEM_FILE, F_OK) == 0 ? SYSTEM_FILE : NULL;
 }
 
@@ -489,10 +493,17 @@ static bool has_prefix_word(int argc, char **argv)
     return argc > 1 && (strcmp(argv[1], "edge") == 0 || strcmp(program_name(argc - 1, argv + 1), "nanomq") == 0);
 }
 
+/* As with the entry point of NanoMQ's image. */
+static bool implies_start(const char *word)
+{
+    return word[0] == '-' && !asks_for_help(word) && strcmp(word, "--version") != 0;
+}
+
 /* Other commands, and those with a Mainspring file (-c), mean what they mean under the name mainspring. */
 bool edge_is_called(int argc, char **argv)
 {
     const char *name = program_name(argc, argv);
+    int         first = 1;
 
     if (has_prefix_word(argc, argv))
         return true;
@@ -500,13 +511,15 @@ bool edge_is_called(int argc, char **argv)
         return false;
     if (argc < 2 || asks_for_help(argv[1]) || strcmp(argv[1], "pub") == 0 || strcmp(argv[1], "sub") == 0)
         return true;
-    if (strcmp(argv[1], "--conf") == 0) /* the command is missing, and NanoMQ's usage says so */
-        return true;
-    for (int i = 2; i < argc; i++) {
+    for (int i = 1; i < argc; i++) {
         if (strcmp(argv[i], "-c") == 0 || strcmp(argv[i], "--config") == 0)
             return false;
     }
-    return command_named(argv[1]) != NULL;
+    while (first + 2 < argc && (strcmp(argv[first], "--data") == 0 || strcmp(argv[first], "--set") == 0))
+        first += 2;
+    if (strcmp(argv[first], "--data") == 0 || strcmp(argv[first], "--set") == 0) /* `foreground` has these too */
+        return false;
+    return command_named(argv[1]) != NULL || (implies_start(argv[1]) && implies_start(argv[first]));
 }
 
 int edge_main(int argc, char **argv, edge_verb_fn *run_verb)
@@ -517,6 +530,10 @@ int edge_main(int argc, char **argv, edge_verb_fn *run_verb)
 
     if (strcmp(program_name(argc - skip + 1, argv + skip - 1), "nanomq") == 0)
         process_want_ready_line("NanoMQ Broker is started successfully!");
+    if (argc > skip && implies_start(argv[skip])) { /* the word before the options takes the place of the command */
+        command = command_named("start");
+        skip--;
+    }
     argc -= skip;
     argv += skip;
     if (command && command->with_words)

@@ -16,7 +16,13 @@ bool data_dir_make(const char *dir)
 {
     if (mkdir(dir, 0750) == 0 || errno == EEXIST)
         return true;
-    log_error(NULL, "data_dir_failed path=%s reason=\"%s\"", dir, strerror(errno));
+    if (errno == EACCES)
+        log_error(NULL,
+                  "data_dir_failed path=%s reason=\"%s\" hint=\"the broker runs as user %u; give it the folder, as "
+                  "root: mkdir -p %s && chown -R %u %s\"",
+                  dir, strerror(EACCES), (unsigned)geteuid(), dir, (unsigned)geteuid(), dir);
+    else
+        log_error(NULL, "data_dir_failed path=%s reason=\"%s\"", dir, strerror(errno));
     return false;
 }
 

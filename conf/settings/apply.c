@@ -113,6 +113,11 @@ static void check_text(struct conf_apply *a, const struct conf_row *row, const s
 
     if (conf_type_accepts(row, text, &why))
         return;
+    if (row->type.keeps_unknown) {
+        buffer_printf(&why, ". It is sent as text");
+        complain_with(a, CONF_WARNING, at, &why);
+        return;
+    }
     note_wrong_guard(a, row);
     complain_with(a, CONF_INVALID, at, &why);
 }

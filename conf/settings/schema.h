@@ -66,6 +66,7 @@ struct conf_type {
     uint32_t         at_most;         /* UINT; 0: no limit */
     bool             any_case;        /* of one_of */
     bool             or_placeholder;  /* in place of one_of */
+    bool             keeps_unknown;   /* of placeholders: another name is text, and gets a warning */
     bool             required;        /* while the section is enabled, and `when` holds */
     bool             is_collection;   /* RAW: an object or an array, whatever is in it */
     bool             has_other_forms; /* RAW: what has not the shape of its CONF_RAW_FIELDS is left to the reader */

@@ -133,6 +133,7 @@ static char **check_arguments(void)
 {
     static char check[] = "check";
     size_t      count = count_items(program.argv), verb = 0;
+    size_t      kept = count > 1 && program.argv[1][0] != '-' ? 2 : 1; /* `edge` or `nanomq` stays before a new verb */
     char      **arguments = mem_zalloc((count + 2) * sizeof(char *));
 
     for (size_t i = min_size(count - 1, 2); i > 0; i--) {
@@ -142,9 +143,10 @@ static char **check_arguments(void)
             strcmp(word, "console") == 0)
             verb = i;
     }
-    arguments[0] = program.argv[0];
-    memcpy(arguments + 1 + (verb == 0), program.argv + 1, (count - 1) * sizeof(char *));
-    arguments[verb ? verb : 1] = check;
+    memcpy(arguments, program.argv, count * sizeof(char *));
+    if (verb == 0)
+        memcpy(arguments + kept + 1, program.argv + kept, (count - kept) * sizeof(char *));
+    arguments[verb ? verb : kept] = check;
     return arguments;
 }
 

@@ -351,7 +351,12 @@ static void refuse(struct http_connection *c, int status)
     (void)bufferevent_disable(c->bev, EV_READ);
     buffer_init(&r.headers);
     buffer_init(&r.body);
-    explain_refusal(c, status, &r.body);
+    if (status == 413 && c->listener->options.probes_only) { /* no probe has a body */
+        r.status = 404;
+        buffer_printf(&r.body, "{\"code\":\"NOT_FOUND\",\"message\":\"" HTTP_PROBES_ONLY_TEXT "\"}");
+    } else {
+        explain_refusal(c, status, &r.body);
+    }
     write_response(c, &r, true);
 }
 

@@ -25,6 +25,12 @@ struct tls_context;
 /* On a handler thread. Fills the response; the request is freed afterwards. */
 typedef void http_handle_fn(void *arg, struct http_request *q, struct http_response *r);
 
+/* The answer of a port with probes_only to every other request. It needs no escapes in JSON. */
+#define HTTP_PROBES_ONLY_TEXT \
+    "This port serves only /livez, /readyz and /status. For the dashboard and the API, use the HTTPS port " \
+    "(dashboard.listeners.https), or bind dashboard.listeners.http to 127.0.0.1. Behind a proxy that terminates TLS, " \
+    "set dashboard.listeners.http.behind_tls = true."
+
 struct http_listen {
     const char         *name;               /* for log lines; static */
     int                 fd;                 /* listening; closed by the server from now on, also after a failure */

@@ -1,5 +1,7 @@
 """Probes, `ctl drain` and `ctl cluster leave` say what is true, from a node's first second to its last."""
 import json
+from contextlib import closing
+from http.client import HTTPConnection
 
 import pytest
 
@@ -88,6 +90,10 @@ def test_the_secure_profile_serves_probes_without_the_api():
             for path in ("/", "/api/v5/nodes", "/api/v5/prometheus/stats", "/api-docs/swagger.json", "/status/../api/v5/nodes"):
                 status, text = get(port, path)
                 assert status == 404 and "serves only" in text and "dashboard.listeners.https" in text, path
+            with closing(HTTPConnection("127.0.0.1", port, timeout=60)) as connection:
+                connection.request("POST", "/api/v5/login", '{"username": "admin"}')
+                answer = connection.getresponse()
+                assert answer.status == 404 and "serves only" in json.load(answer)["message"]
             assert f":{port} serves only /livez" in b.log_text()
         assert "The dashboard is off" in b.log_text() and "Dashboard: " not in b.log_text() and "Log in as admin" not in b.log_text()
 

@@ -1,9 +1,11 @@
 """Reading a nanomq.conf: the report, errors with file and line, both forms, and convert."""
 import json
+import subprocess
 
 import pytest
 
-from support.nodes.broker import Broker
+from support.faults.mounts import UNSHARE, need_mount_namespace
+from support.nodes.broker import Broker, binary
 from support.nodes.edge import LOOPBACK, Edge, edge_command, mqtt
 from support.mqtt.mqtt_raw import Client
 
@@ -106,6 +108,19 @@ def test_a_container_s_command_starts_the_broker_and_gets_nanomq_s_line():
 
     with InContainer(LOOPBACK) as b:
         assert "NanoMQ Broker is started successfully" in b.log_text()
+
+
+def test_the_file_is_found_where_nanomq_s_image_has_it():
+    need_mount_namespace()
+    script = 'mount -t tmpfs none /usr/local && mkdir /usr/local/nanomq && echo "log.level = info" >/usr/local/nanomq/nanomq.conf && exec "$0" edge convert'
+    done = subprocess.run([*UNSHARE, "sh", "-c", script, binary()], capture_output=True, text=True, timeout=60)
+    assert 'level = "info"' in done.stdout, done.stderr
+
+
+@pytest.mark.parametrize("value, host", [("true", "0.0.0.0"), ("false", "127.0.0.1")])
+def test_without_a_file_only_allow_anonymous_opens_the_listener(value, host):
+    converted = edge_command("convert", env={"NANOMQ_ALLOW_ANONYMOUS": value}).stdout
+    assert f'"{host}:1883"' in converted and '"127.0.0.1:8081"' in converted
 
 
 def test_the_environment_gives_what_the_file_leaves_open(tmp_path):

@@ -168,9 +168,10 @@ def test_a_nanomq_file_behind_c_is_answered_with_the_right_command(tmp_path, nam
     assert (done.returncode, "mainspring-edge start --conf" in done.stderr) == (1, is_advised)
 
 
-def test_conf_without_a_command_shows_the_usage_of_the_edge():
-    done = subprocess.run(["mainspring-edge", "--conf", "nanomq.conf"], executable=binary(), capture_output=True, text=True, timeout=60)
-    assert done.returncode == 2 and "Usage: mainspring-edge start" in done.stderr
+@pytest.mark.parametrize("words", [("--conf", "absent.conf"), ("--data", "data", "--conf", "absent.conf"), ("nanomq", "--conf", "absent.conf")])
+def test_options_of_the_edge_without_a_command_mean_start(tmp_path, words):
+    done = subprocess.run(["mainspring-edge", *words], executable=binary(), cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 1 and "cannot read absent.conf" in done.stderr and "the configuration cannot be used" in done.stderr
 
 
 def test_ctl_and_restore_say_what_to_do(tmp_path):
