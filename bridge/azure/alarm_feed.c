@@ -201,8 +201,6 @@ uint64_t alarm_feed_installation_id(void)
 {
     const struct node_state *state = sinks_broker()->state;
 
-    if (!node_state_all_know(state, LINK_FEATURE_0_8))
-        return 0;
     return state->membership ? sending_node_cluster_id() : state->disk->node.site;
 }
 
@@ -245,10 +243,10 @@ static bool has_short_key(const char *action, const char *id)
     return is_listed;
 }
 
-/* The incidents that are open when the keys get their ID keep the short key until they are resolved. */
+/* Incidents that were opened below feature level 17 keep their key, which has no ID, until they are resolved. */
 static void update_short_keys(void)
 {
-    if (alarm_feed_installation_id() == 0 || (feed.knows_short_keys && name_map_count(&feed.short_keys) == 0))
+    if (feed.knows_short_keys && name_map_count(&feed.short_keys) == 0)
         return;
     NAME_MAP_FOREACH(incident, &feed.incidents) {
         struct buffer key = { 0 };

@@ -16,5 +16,5 @@ struct broker;
 
 void alarm_feed_start(struct broker *b);
 void alarm_feed_stop(void);
-/* What sets the incident keys of this cluster or single broker apart. 0 below feature level 17. Thread: any, while the store is open. */
+/* What sets the incident keys of this cluster or single broker apart. Thread: any, while the store is open. */
 uint64_t alarm_feed_installation_id(void);

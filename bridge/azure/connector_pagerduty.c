@@ -103,7 +103,6 @@ static void write_alarm_key(const struct pagerduty_link *l, struct batch *d, con
                             struct buffer *out)
 {
     const struct conf *conf = l->service.place->conf;
-    uint64_t           installation = alarm_feed_installation_id();
     struct value       name;
 
     if (delivery_value(d, item, l->alarm_name, 0, &name) && name.type == VALUE_STRING &&
@@ -111,8 +110,8 @@ static void write_alarm_key(const struct pagerduty_link *l, struct batch *d, con
         buffer_printf(out, "%s/%.*s", conf->cluster.name, VIEW_ARG(name.string));
     else
         delivery_text(d, item, l->alarm_defaults[DEDUP_KEY], out);
-    if (installation != 0 && !has_member(d, item, l->incident_key, "short"))
-        buffer_printf(out, "#%016llx", (unsigned long long)installation);
+    if (!has_member(d, item, l->incident_key, "short"))
+        buffer_printf(out, "#%016llx", (unsigned long long)alarm_feed_installation_id());
 }
 
 static void write_default(const struct pagerduty_link *l, struct batch *d, const struct delivery_item *item,

@@ -210,7 +210,7 @@ static void add_peer(void *round, const struct link_peer *peer)
 {
     struct round *r = round;
 
-    if (peer->feature < LINK_FEATURE_0_8 || (r->site && r->site != peer->site))
+    if (r->site && r->site != peer->site)
         return;
     r->questions = mem_realloc(r->questions, (r->count + 1) * sizeof(*r->questions));
     r->questions[r->count++] = (struct node_question){ .site = peer->site, .bytes = r->bytes };

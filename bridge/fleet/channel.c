@@ -9,8 +9,6 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 
 enum { WAITING_MAX = 1 * MIB }; /* of one peer's messages; a correct peer waits for answers long before */
 
@@ -108,13 +106,9 @@ static void post_event(struct fed_session *s, void (*run)(struct fleet_task *t),
     fleet_post(&e->task);
 }
 
-/* The nodes of release 0.7.0 cannot share a renewed key. */
 bool fleet_channel_is_offered(const struct fed_session *s)
 {
-    if (s->policy->shares_fleet || s->peer->role == FED_SITE)
-        return true;
-    return s->policy->is_managed &&
-           (!fed.broker->state->membership || node_state_all_know(fed.broker->state, LINK_FEATURE_0_8));
+    return s->policy->shares_fleet || s->peer->role == FED_SITE || s->policy->is_managed;
 }
 
 /* A trial must also see a connection to a cloud that has no fleet management, so the managed link is always announced. */

@@ -6,7 +6,7 @@
  *
  *   from the cloud     time { unix_ms }
  *                      desired { labels, variables, grants, authorities, renew, bundle_secret?, update?, layers?,
- *                                origin?, reverts?, keeps?, predecessor?, takes_refusals?, takes_findings?,
+ *                                origin?, reverts?, keeps?, predecessor?, takes_refusals?,
  *                                finishes? }                                        cloud/offers.h
  *                      part { sha256, offset, zstd? } | bytes                       part.h
  *                      command { id, words, user }

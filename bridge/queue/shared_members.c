@@ -3,11 +3,7 @@
 
 #include <stdlib.h>
 
-#include "bridge/queue/sink.h"
-#include "broker/core/broker.h"
 #include "broker/lib/base/mem.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 
 enum { SHARED_BYTES_MIN = 512 }; /* fewer are left to the compression of the store */
 
@@ -49,9 +45,7 @@ static struct shared_members *find_shared_members(const struct value *a, const s
 
 void result_series_init(struct result_series *s)
 {
-    const struct broker *b = sinks_broker();
-
-    *s = (struct result_series){ .may_share = b && node_state_all_know(b->state, LINK_FEATURE_0_8) };
+    *s = (struct result_series){ .shared = nullptr };
 }
 
 void result_series_fini(struct result_series *s)
@@ -64,7 +58,7 @@ struct shared_members *result_series_add(struct result_series *s, const struct v
     struct shared_members *found;
 
     assert(result->type == VALUE_MAP);
-    if (!s->may_share || s->first.type == VALUE_UNDEFINED) {
+    if (s->first.type == VALUE_UNDEFINED) {
         s->first = *result;
         return NULL;
     }

@@ -28,12 +28,10 @@ struct shared_members *shared_members_ref(struct shared_members *m);
 void                   shared_members_unref(struct shared_members *m);
 
 struct result_series {
-    bool                   may_share;
     struct value           first; /* undefined before it */
     struct shared_members *shared;
 };
 
-/* Below feature level 17, a series shares nothing. */
 void result_series_init(struct result_series *s);
 void result_series_fini(struct result_series *s);
 /* Call it for each result, in order. Returns what the record need not store, which the series owns; or NULL. */

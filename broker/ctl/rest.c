@@ -195,13 +195,8 @@ static void print_refusals(const struct ctl_request *r, ctl_explain_fn *explain,
     size_t  i;
 
     json_array_foreach(refusals, i, one) {
-        const json_t *error = json_object_get(one, "error");
-
         buffer_printf(out, "On node %s: ", json_text_at(one, "node"));
-        if (json_object_get(error, "text"))    /* a command's output: see asks_by_command() */
-            buffer_printf(out, "%s\n", json_text_at(error, "text"));
-        else
-            explain(r, error, out);
+        explain(r, json_object_get(one, "error"), out);
     }
 }
 

@@ -18,7 +18,7 @@
 #include "broker/loss/message_loss.h"
 
 #define JOURNAL "losses.jsonl"
-#define ROLLBACK_JOURNAL "unsaved_losses.jsonl"
+#define OLD_JOURNAL "unsaved_losses.jsonl"
 
 enum { SAVE_COUNTS_S = 60, LINES_MAX = 2 * LOSSES_LISTED_MAX };
 
@@ -41,7 +41,7 @@ static bool             is_synced[LOSS_KINDS] GUARDED_BY(lock); /* one of the li
 
 static struct {
     const char        *data_dir;
-    const char        *name;
+    bool               has_old_name;
     bool               has_lists;   /* at the start */
     bool               has_adopted; /* lists that it does not have yet; a start that fails leaves them in alarms.json */
     bool               has_failed;
@@ -160,19 +160,34 @@ static bool replace_file(struct view lists, size_t listed_lines)
     return is_written && file_sync_folder(file.data_dir) == ST_OK;
 }
 
-bool loss_journal_save(size_t listed_lines, bool is_last)
+/* Not at the start, which may fail because another process has the data folder. */
+static void rename_old_file(void)
+{
+    struct file_path renamed = file_join(file.data_dir, JOURNAL);
+
+    (void)pthread_mutex_lock(&lock);
+    if (rename(path.text, renamed.text) == 0 || errno == ENOENT) {
+        path = renamed;
+        file.has_old_name = false;
+    }
+    (void)pthread_mutex_unlock(&lock);
+}
+
+void loss_journal_save(size_t listed_lines, bool is_last)
 {
     struct buffer lists = { 0 };
     bool          is_due = is_last || ++file.age_s >= SAVE_COUNTS_S;
     bool          must_save = (is_due && file.has_failed) || (!is_last && file.has_adopted);
 
+    if (file.has_old_name && !is_last)
+        rename_old_file();
     for (enum loss_kind kind = 0; kind < LOSS_KINDS; kind++) {
         struct alarm_stamp now = stamp_of(kind), saved = file.saved[kind];
 
         must_save |= now.activated_us != saved.activated_us || (is_due && now.version_ms != saved.version_ms);
     }
     if (!must_save)
-        return false;
+        return;
     for (enum loss_kind kind = 0; kind < LOSS_KINDS; kind++) {
         file.saved[kind] = stamp_of(kind);
         print_list(kind, file.saved[kind].activated_us, &lists);
@@ -181,29 +196,6 @@ bool loss_journal_save(size_t listed_lines, bool is_last)
     file.has_adopted = false;
     file.age_s = 0;
     buffer_fini(&lists);
-    return strcmp(file.name, ROLLBACK_JOURNAL) == 0;
-}
-
-void loss_journal_save_lists(void)
-{
-    (void)loss_journal_save(0, true);
-    file.has_adopted = true;
-}
-
-void loss_journal_allow_rollback(bool is_allowed)
-{
-    const char      *name = is_allowed ? ROLLBACK_JOURNAL : JOURNAL;
-    struct file_path renamed;
-
-    if (strcmp(name, file.name) == 0)
-        return;
-    renamed = file_join(file.data_dir, name);
-    (void)pthread_mutex_lock(&lock);
-    if (rename(path.text, renamed.text) == 0 || errno == ENOENT) {
-        path = renamed;
-        file.name = name;
-    }
-    (void)pthread_mutex_unlock(&lock);
 }
 
 /* ---- reading ---- */
@@ -240,19 +232,19 @@ static void read_lines(FILE *in)
 
 void loss_journal_open(const char *data_dir)
 {
-    bool is_present =
-        file_exists(file_join(data_dir, JOURNAL).text) && !file_exists(file_join(data_dir, ROLLBACK_JOURNAL).text);
-    FILE *in;
+    bool             has_old_name = file_exists(file_join(data_dir, OLD_JOURNAL).text);
+    struct file_path name = file_join(data_dir, has_old_name ? OLD_JOURNAL : JOURNAL);
+    FILE            *in;
 
     file.data_dir = data_dir;
-    file.name = is_present ? JOURNAL : ROLLBACK_JOURNAL;
-    in = fopen(file_join(data_dir, file.name).text, "re");
+    file.has_old_name = has_old_name;
+    in = fopen(name.text, "re");
     if (in) {
         read_lines(in);
         (void)fclose(in);
     }
     (void)pthread_mutex_lock(&lock);
-    path = file_join(data_dir, file.name);
+    path = name;
     (void)pthread_mutex_unlock(&lock);
 }
 

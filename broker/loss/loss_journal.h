@@ -10,8 +10,8 @@
  * after a crash. Only the line that will raise an alarm is synced. The file is rewritten when an alarm begins or ends, and at most once
  * a minute for new counts.
  *
- * Below feature level 17 the file is unsaved_losses.jsonl. Release 0.7.0 reads its appended lines, keeps the lists in alarms.json, and
- * removes the file when it saves that. So a journal without lists means that alarms.json has them.
+ * Below feature level 17 the file was unsaved_losses.jsonl, which a running node renames. Up to release 0.7.0 the lists were in
+ * alarms.json, so a journal without lists means that alarms.json has them.
  *
  * Threads    append and length: any. The rest: one at a time, as loss_alarm.h.
  */
@@ -29,10 +29,6 @@ void loss_journal_close(void);
 void   loss_journal_append(enum loss_kind kind, const struct loss *loss, struct view filter);
 size_t loss_journal_length(void);
 
-/* Gives the file the name that release 0.7.0 reads, or the present one. */
-void loss_journal_allow_rollback(bool is_allowed);
-/* Rewrites the file if that is due, without the first `listed_lines`, which the alarms have now. Call it once a second, and at the
- * stop. True: alarms.json must be saved as well, for a rollback. */
-bool loss_journal_save(size_t listed_lines, bool is_last);
-/* Rewrites it now, with all its lines. The next loss_journal_save() is due as well, for alarms.json. */
-void loss_journal_save_lists(void);
+/* Rewrites the file if that is due, without the first `listed_lines`, which the alarms have now. Call it once a second. With
+ * `is_last`, new counts do not wait for their minute. */
+void loss_journal_save(size_t listed_lines, bool is_last);

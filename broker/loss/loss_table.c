@@ -352,7 +352,7 @@ static void take_over_list(const struct alarm_rows *a, const char *node, const s
 
     if (taken->value != list->version_ms) {
         loss_alarm_take_over(a->kind, list);
-        loss_journal_save_lists(); /* before the mark lets that node forget them */
+        loss_journal_save(0, true); /* before the mark lets that node forget them */
     }
     taken->value = list->version_ms;
     write_row(a->request, buffer_view(&a->prefix), node, loss_list_to_json(&mark, a->kind));

@@ -7,8 +7,6 @@
 #include "broker/loss/loss_alarm.h"
 #include "broker/loss/loss_journal.h"
 #include "broker/loss/loss_table.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 
 static pthread_mutex_t  lock = PTHREAD_MUTEX_INITIALIZER;
 static struct loss_list pending[LOSS_KINDS] GUARDED_BY(lock);
@@ -76,7 +74,7 @@ void message_loss_start(const char *data_dir, const char *node_name)
     loss_journal_open(data_dir);
 }
 
-bool message_loss_tick(struct node_state *n, struct mailbox *reply_to)
+void message_loss_tick(struct node_state *n, struct mailbox *reply_to)
 {
     size_t listed_lines = loss_journal_length(); /* a loss is pending before it has a line */
 
@@ -84,19 +82,16 @@ bool message_loss_tick(struct node_state *n, struct mailbox *reply_to)
         n, reply_to); /* first, so that a new loss does not replace the row of an alarm that this volume lacks */
     show_pending(LOSS_WARNING);
     show_pending(LOSS_CRITICAL);
-    loss_journal_allow_rollback(!node_state_all_know(n, LINK_FEATURE_0_8));
-    return loss_journal_save(listed_lines, false);
+    loss_journal_save(listed_lines, false);
 }
 
-bool message_loss_stop(void)
+void message_loss_stop(void)
 {
     size_t listed_lines =
         loss_table_is_behind() ? 0 : loss_journal_length(); /* the next start reads the others again */
-    bool   must_save_alarms;
 
     show_pending(LOSS_WARNING);
     show_pending(LOSS_CRITICAL);
-    must_save_alarms = loss_journal_save(listed_lines, true);
+    loss_journal_save(listed_lines, true);
     loss_journal_close();
-    return must_save_alarms;
 }

@@ -42,8 +42,7 @@ void message_loss_warn(struct view receiver, const char *reason, uint64_t count)
 
 /* Reads the journal. Call it before the store is open; both texts are borrowed. */
 void message_loss_start(const char *data_dir, const char *node_name);
-/* Once a second: adds the latest losses to the alarms, and stores them. `reply_to` is any mailbox that is drained. True: alarms.json
- * must be saved now, because release 0.7.0 would look for the losses there. */
-bool message_loss_tick(struct node_state *n, struct mailbox *reply_to);
+/* Once a second: adds the latest losses to the alarms, and stores them. `reply_to` is any mailbox that is drained. */
+void message_loss_tick(struct node_state *n, struct mailbox *reply_to);
 /* The same for the last time, after the store has stopped. */
-bool message_loss_stop(void);
+void message_loss_stop(void);

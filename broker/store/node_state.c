@@ -40,10 +40,10 @@ enum {
 
 /* The lowest level that writes each format. Releases 0.1.0 (level 10) and 0.2.0 (level 11) both wrote format 1. */
 static const uint16_t first_level_of_format[STORE_FORMAT + 1] = {
-    [1] = 1, [2] = 12, [3] = 13, [4] = 14, [5] = 15, [6] = 16, [7] = 17,
+    [1] = 1, [2] = 12, [3] = 13, [4] = 14, [5] = 15, [6] = 16, [7] = 17, [8] = 18,
 };
 
-_Static_assert(LINK_FEATURE == 17, "a new feature level needs a new STORE_FORMAT, and a row above");
+_Static_assert(LINK_FEATURE == 18, "a new feature level needs a new STORE_FORMAT, and a row above");
 
 static unsigned format_of_level(uint16_t level)
 {

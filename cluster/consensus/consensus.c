@@ -59,7 +59,7 @@ static enum time_trust op_time_trust(void *context)
     const struct consensus *c = context;
 
     if (c->config.links &&
-        links_level(c->config.links) < LINK_FEATURE_OLDEST) /* the log keeps its old form until the migration */
+        links_level(c->config.links) < LINK_REPLICA_LEVEL) /* the log keeps its old form until the migration */
         return TIME_UNCONFIRMED;
     if (c->config.links && links_time_has_majority(c->config.links))
         return TIME_AGREED;
@@ -224,7 +224,7 @@ static bool op_compares(void *context, uint16_t group, UNUSED uint64_t site)
 {
     const struct consensus *c = context;
 
-    return c->config.links && !is_own_group(c, group) && links_level(c->config.links) >= LINK_FEATURE_OLDEST;
+    return c->config.links && !is_own_group(c, group) && links_level(c->config.links) >= LINK_REPLICA_LEVEL;
 }
 
 static void op_forked(void *context, uint16_t group)

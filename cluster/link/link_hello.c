@@ -88,9 +88,9 @@ const char *link_hello_refusal(const struct link_hello *ours, const struct link_
     if (theirs->protocol != ours->protocol)
         return "the builds speak different protocols";
     if (theirs->feature < ours->feature_oldest)
-        return "the dialling node is too old for the other: upgrade it";
+        return "the dialling node is too old for the other: upgrade it, or remove its cluster.link.feature_level";
     if (ours->feature < theirs->feature_oldest)
-        return "the dialled node is too old for the other: upgrade it";
+        return "the dialled node is too old for the other: upgrade it, or remove its cluster.link.feature_level";
     if (strcmp(ours->cluster_name, theirs->cluster_name) != 0)
         return "cluster.name differs";
     if (ours->cluster && theirs->cluster && ours->cluster != theirs->cluster)

@@ -130,10 +130,14 @@ struct links_config {
 /* What this build can do, and what it must find. The newest is the most that
  * cluster.link.feature_level takes (conf/schema/cluster.def). */
 enum {
-    LINK_FEATURE = 17,
-    LINK_FEATURE_OLDEST = 16, /* of the previous release. A node below it is starting: feature_level.h */
-    LINK_FEATURE_0_8 = 17,    /* every frame and command that release 0.8.0 adds */
+    LINK_FEATURE = 18,
+    LINK_FEATURE_OLDEST = 17, /* of the previous release. A node below it is starting: feature_level.h */
+    LINK_FEATURE_0_9 = 18,    /* every frame and command that release 0.9.0 adds */
 };
+
+/* From this level on, a replica behaves as it does today. It may be below LINK_FEATURE_OLDEST, because a starting node votes and
+ * leads beside nodes of the previous release, which serve clients at that level. */
+constexpr uint16_t LINK_REPLICA_LEVEL = 16;
 
 /* NULL: no event loop to be had. */
 MUST_USE struct links *links_new(void);

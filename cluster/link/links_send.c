@@ -25,7 +25,7 @@ static void announce_level(struct links *l, struct contact *c, enum link_lane la
 {
     unsigned level = atomic_load_explicit(&l->level, memory_order_acquire);
 
-    if (level >= LINK_FEATURE_OLDEST && level > c->told_level[lane]) {
+    if (level >= LINK_REPLICA_LEVEL && level > c->told_level[lane]) {
         const char notice[] = { WORD_LEVEL, (char)(level >> 8), (char)level };
 
         c->told_level[lane] = (uint16_t)level;

@@ -168,7 +168,7 @@ static void describe_migration(struct membership *m, struct view obstacle)
     uint64_t      now_ms = clock_monotonic_ms();
 
     buffer_printf(&text,
-                  "raising the feature level from %u to %d, which needs all nodes, with release 0.7.0 or later%s%.*s",
+                  "raising the feature level from %u to %d, which needs all nodes, with release 0.8.0 or later%s%.*s",
                   membership_level(m), LINK_FEATURE_OLDEST, obstacle.len > 0 ? ": " : "", VIEW_ARG(obstacle));
     buffer_append(&text, "", 1);
     if (obstacle.len > 0 && now_ms - m->told_ms >= TELL_MS) {

@@ -16,7 +16,7 @@
 #include "broker/lib/base/view.h"
 
 /* A new store has the first format, until node_state.c raises it. Backups and exports carry the number of their store. */
-enum { STORE_FORMAT_FIRST = 1, STORE_FORMAT_SPREAD = 2, STORE_FORMAT = 7 };
+enum { STORE_FORMAT_FIRST = 1, STORE_FORMAT_SPREAD = 2, STORE_FORMAT = 8 };
 
 struct node_file {
     uint64_t site;

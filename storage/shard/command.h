@@ -217,7 +217,7 @@ void pub_groups_told(struct view more, unsigned items, unsigned item, struct buf
 void pub_id_put(struct buffer *more, unsigned item, struct message_id id);
 /* Leaves *id alone if the answer has nothing for the item. */
 void pub_id_told(struct view more, unsigned items, unsigned item, struct message_id *id);
-/* The answer ends with the shard's newest arrival stamp, which nodes of level 16 neither send nor read. 0: it has none. */
+/* The answer ends with the shard's newest arrival stamp. 0: it has none. */
 void     pub_arrival_put(struct buffer *more, uint64_t stamp);
 uint64_t pub_arrival_told(struct view more, unsigned items);
 

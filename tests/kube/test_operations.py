@@ -7,7 +7,8 @@ from kube.load import ServiceClients
 from kube.release import CHART, OPEN_TO_ALL, PATIENCE, SMALL, Release, chart_of, image_values
 from support.waiting import eventually
 
-PREVIOUS = "cc445aa4"    # 0.7.0
+PREVIOUS = "2ccc243a5"    # 0.8.0
+VERSION = re.search(r"^appVersion: (\S+)", (CHART / "Chart.yaml").read_text(), re.M)[1]
 DIFFERENCE_ALARM_S = 140    # cluster_nodes_differ needs two minutes, and the nodes compare every 10 s
 ALARMS_OF_THE_HOST = {"high_cpu_usage", "high_system_memory_usage"}
 
@@ -31,15 +32,15 @@ def test_an_upgrade_can_be_rolled_back_until_the_chart_value_raises_the_level(na
 
     def raise_level():
         before = release.pod_ids()
-        release.upgrade(featureLevel=17)
+        release.upgrade(featureLevel=18)
         namespace.refresh_mounted_secrets()
-        eventually(lambda: {level for _, level in versions_and_levels(release)} == {"17"}, PATIENCE, pause=2)
+        eventually(lambda: {level for _, level in versions_and_levels(release)} == {"18"}, PATIENCE, pause=2)
         assert release.pod_ids() == before
 
     with ServiceClients(tmp_path, release.address) as clients:
         clients.subscribe(None)
-        for step, expected in ((upgrade, ("0.8.0", "16")), (lambda: release.roll_back(1), ("0.7.0", "16")),
-                               (upgrade, ("0.8.0", "16")), (raise_level, ("0.8.0", "17"))):
+        for step, expected in ((upgrade, (VERSION, "17")), (lambda: release.roll_back(1), ("0.8.0", "17")),
+                               (upgrade, (VERSION, "17")), (raise_level, (VERSION, "18"))):
             clients.during(step)
             clients.assert_nothing_lost()
             assert versions_and_levels(release) == [expected] * 3

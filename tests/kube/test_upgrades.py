@@ -5,7 +5,7 @@ from kube.load import ServiceClients, assert_64_durable_clients_connect
 from kube.release import CHART, OPEN_TO_ALL, PATIENCE, SMALL, Release, chart_of, image_values, is_ready
 from support.waiting import eventually
 
-RELEASED = "cc445aa4"    # 0.7.0
+RELEASED = "2ccc243a5"    # 0.8.0
 STATEFULSET_CONTROLLER = "system:serviceaccount:kube-system:statefulset-controller"
 WRONG_KIND = {"mqtt.max_inflight": "lots"}
 WRONG_PATH = {"listeners.ssl.default.ssl_options": {"verify": "verify_peer", "cacertfile": "/a/wrong/path"}}

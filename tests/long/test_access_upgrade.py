@@ -5,7 +5,7 @@ from support.nodes.broker import Broker
 from support.nodes.ctl import ok
 from support.nodes.login import NOT_AUTHORIZED
 from support.nodes.plant_access import CONF, expect_only_marker, login, prepared, send, set_rules, subscribed, take
-from support.nodes.releases import use_last_release, use_this_build
+from support.nodes.releases import use_old_writer, use_this_build
 
 REWRITE = 'rewrite = [{ action = all, source_topic = "old/#", re = "^old/(.*)$", dest_topic = "plant/$1" }]\n'
 OPEN = '{allow, all, subscribe, ["open"]}. '
@@ -25,7 +25,7 @@ def test_rewritten_and_direct_subscriptions(is_exported, tmp_path):
             assert take(direct, 1) == [-1]
 
     archive, b = str(tmp_path / "export.tar.gz"), prepared(Broker(CONF + REWRITE), RULES)
-    with use_last_release(b, 15):
+    with use_old_writer(b, 15):
         subscribed(login(b, "scada"), "old/#", "open").disconnect()
         subscribed(login(b, "spare", "spare"), "plant/#", "open").disconnect()
         send(b, "plant/a", range(3))
@@ -42,7 +42,7 @@ def test_rewritten_and_direct_subscriptions(is_exported, tmp_path):
 def test_an_old_row_that_a_rule_which_discards_a_level_may_have_made_stays():
     conf = CONF + 'rewrite = [{ action = subscribe, source_topic = "old/#", re = "^old/[^/]+/(.*)$", dest_topic = "plant/$1" }]'
     rules = OPEN + '{allow, {user, "scada"}, subscribe, ["old/hall/a"]}.'
-    with use_last_release(prepared(Broker(conf), rules), 15) as b:
+    with use_old_writer(prepared(Broker(conf), rules), 15) as b:
         subscribed(login(b, "c"), "old/hall/a").disconnect()
         use_this_build(b).restart()
         send(b, "plant/a", [0])

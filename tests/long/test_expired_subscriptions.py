@@ -2,12 +2,12 @@
 from support.nodes.broker import Broker
 from support.nodes.login import metrics
 from support.nodes.plant_access import ALLOW, CONF, DENY, alarms, login, prepared, send, set_rules, subscribed, take
-from support.nodes.releases import use_last_release, use_this_build
+from support.nodes.releases import use_old_writer, use_this_build
 from support.waiting import eventually
 
 
 def test_such_a_subscription_stores_again_when_access_returns_after_the_upgrade():
-    b = use_last_release(prepared(Broker(CONF + "durable.deletion_grace_period = 0s")))
+    b = use_old_writer(prepared(Broker(CONF + "durable.deletion_grace_period = 0s")))
     with b:
         subscribed(login(b, "c"), "plant/#").disconnect()
         set_rules(DENY, b)

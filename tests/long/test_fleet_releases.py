@@ -2,15 +2,20 @@
 import filecmp
 import subprocess
 
+import pytest
+
 from support.nodes.broker import binary
 from support.nodes.ctl import ok, refused
 from support.nodes.edge import Edge
 from support.nodes.fleet import GATEWAY, SECURE, Fleet, join, login_code, passwords
-from support.nodes.releases import LAST_FORMAT, LAST_RELEASE, THIS_FORMAT, previous_program, store_format
+from support.nodes.releases import LAST_FORMAT, LAST_RELEASE, THIS_FORMAT, old_writer, previous_program, store_format
 from support.waiting import eventually
 
 
-def test_a_new_gateway_works_with_an_old_cloud_and_through_its_upgrade():
+@pytest.mark.parametrize("is_whole", [False, True], ids=["layers", "whole"])
+def test_a_new_gateway_works_with_an_old_cloud_and_through_its_upgrade(is_whole):
+    """A bundle that an earlier release has signed with --whole replaces all others."""
+    signer, options = (old_writer(), ["--whole"]) if is_whole else (previous_program(), [])
     fleet = Fleet()
     fleet.cloud.program = previous_program()
     with fleet:
@@ -23,10 +28,10 @@ def test_a_new_gateway_works_with_an_old_cloud_and_through_its_upgrade():
         fleet.assert_data_flows(edge, "basel")
         for version, text, target in ((1, "mqtt.max_inflight = 11", ("--site", "basel")), (2, "mqtt.max_topic_levels = 22", ("--label", "ovens"))):
             source.write_text(text)
-            subprocess.run([fleet.cloud.program, "sign", "bundle", source, "--key", fleet.key, "--out", signed, "--version", str(version), "--whole", *target],
+            subprocess.run([signer, "sign", "bundle", source, "--key", fleet.key, "--out", signed, "--version", str(version), *options, *target],
                            check=True, capture_output=True, timeout=60)
             fleet.await_stage(fleet.roll_out(signed), "basel", "done")
-        assert "max_topic_levels = 22" in settings() and "max_inflight = 11" not in settings()
+        assert "max_topic_levels = 22" in settings() and ("max_inflight = 11" not in settings()) == is_whole
 
         fleet.cloud.stop()
         fleet.cloud.program = None
@@ -85,29 +90,12 @@ def test_joining_an_earlier_cloud_leaves_a_plant_running():
         replace(fleet, replace(fleet, edge, previous_program()))
 
 
-def test_an_update_stops_before_it_locks_anonymous_clients_out():
-    line = "auth.allow_anonymous = true"
-    with Fleet(SECURE) as fleet:
-        conf = 'listeners.tcp.bind = "0.0.0.0:0"\nfederation.gateway.updates = install\n'
-        edge = fleet.enter_context(fleet.spare("basel", conf, previous_program()))
-        fleet.await_connected("basel")
-        rollout = fleet.update("basel", "98.0.0", binary())
-        assert f"`{line}`" in fleet.await_stage(rollout, "basel", "refused")["reason"]
-        assert filecmp.cmp(f"/proc/{edge.pid}/exe", previous_program(), shallow=False)
-        fleet.assert_data_flows(edge, "basel")
-
-        edge.write_conf(edge.conf_file.read_text() + line)
-        fleet.await_stage(fleet.update("basel", "99.0.0", binary()), "basel", "done")
-        assert filecmp.cmp(f"/proc/{edge.pid}/exe", binary(), shallow=False)
-        fleet.assert_data_flows(edge, "basel")
-
-
 def test_a_gateway_below_the_last_releases_level_refuses_the_update_before_it_restarts():
     with Fleet(SECURE) as fleet:
-        held = "federation.gateway.updates = install\nmainspring.cluster.link.feature_level = 15\n"
+        held = "federation.gateway.updates = install\nmainspring.cluster.link.feature_level = 16\n"
         edge = fleet.enter_context(fleet.spare("basel", held, previous_program()))
         fleet.await_connected("basel")
-        edge.write_conf(edge.conf_file.read_text().replace("mainspring.cluster.link.feature_level = 15", ""))
+        edge.write_conf(edge.conf_file.read_text().replace("mainspring.cluster.link.feature_level = 16", ""))
         program = f'#!/bin/sh\ncp {binary()} "$0.real" && exec "$0.real" "$@"\n'    # it runs from the data folder, as a real update does
         signed = fleet.sign("update", program, "--all", "--version", "98.0.0", "--architecture", fleet.site("basel")["update"]["architecture"])
         assert "finish that update first" in fleet.await_stage(fleet.roll_out(signed), "basel", "refused")["reason"]

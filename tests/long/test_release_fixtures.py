@@ -9,7 +9,8 @@ from support.nodes.broker import Broker
 from support.nodes.ctl import ctl, ok, run
 from support.nodes.federation_peers import accepting, client, until
 from support.nodes.ports import free_port
-from support.nodes.releases import FIXTURES, LAST_FORMAT, LAST_RELEASE, THIS_FORMAT, forget_the_boot, store_format, unpack, use_last_release, use_this_build
+from support.nodes.releases import (FIXTURES, LAST_FORMAT, LAST_LEVEL, LAST_RELEASE, THIS_FORMAT, digests, forget_the_boot, previous_program,
+                                    refusal, store_format, unpack, use_last_release, use_this_build)
 from support.servers.authority import Authority
 from support.servers.targets import HttpServer
 from support.waiting import eventually
@@ -106,7 +107,7 @@ def probe(port, path):
 
 
 def test_a_migration_waits_for_a_missing_node_until_it_is_removed(target):
-    cluster, mqtt_port, probe_port = old_cluster("0.6.0", "stopped", target), free_port(), free_port()
+    cluster, mqtt_port, probe_port = old_cluster("0.7.0", "stopped", target), free_port(), free_port()
     first = cluster.nodes[0]
     first.write_conf(first.conf_file.read_text() + f'listeners.tcp.default.bind = "127.0.0.1:{mqtt_port}"\ndashboard.listeners.probes.bind = "127.0.0.1:{probe_port}"\n')
     with cluster:
@@ -144,25 +145,103 @@ def test_a_migration_outlasts_a_stop_and_a_kill(target):
         check_store(nodes[0], target)
 
 
-def test_the_first_upgraded_node_raises_a_cluster_that_the_last_release_has_left_at_an_old_level(target):
-    cluster = old_cluster("0.6.0", "stopped", target)
-    with cluster as nodes:
-        cluster.start(*map(use_last_release, nodes))
-        nodes[0].stop()
-        assert store_format(nodes[0]) == LAST_FORMAT - 1
-        cluster.start(use_this_build(nodes[0]))
-        eventually(lambda: [store_format(node) for node in nodes] == [LAST_FORMAT] * 3)
-        check_store(nodes[0], target)
+def left_at_the_older_level(target, tmp_path):
+    """As the chart leaves a cluster that it has upgraded from 0.7.0 with featureLevel: 0."""
+    cluster = old_cluster("0.7.0", "stopped", target)
+    (tmp_path / "feature-level").write_text("0")
+    for node in cluster.nodes:
+        use_last_release(node).env["MAINSPRING_RAISE_LEVEL_FILE"] = str(tmp_path / "feature-level")
+    return cluster
 
 
-def test_a_node_that_is_held_below_the_oldest_level_is_refused_by_name(target):
-    cluster = old_cluster("0.6.0", "stopped", target)
+def check_output(node):
+    return run("check", "-c", node.conf_file, "--data", node.data_dir).stdout
+
+
+def test_a_rolling_upgrade_raises_a_cluster_that_the_last_release_has_left_at_an_older_level(target, tmp_path):
+    def write(*through):
+        for node in through:
+            sent.append(b"%d" % len(sent))
+            release_data.publish_all(node, "during", sent[-1:], 2)
+
+    cluster, sent = left_at_the_older_level(target, tmp_path), []
     with cluster as nodes:
-        cluster.start(*(use_last_release(node, 15) for node in nodes))
+        cluster.start(*nodes)
+        with release_data.session(nodes[0], "sleeper") as c:
+            c.subscribe("during", 2)
+            c.disconnect()
+        assert [store_format(node) for node in nodes] == [LAST_FORMAT - 1] * 3
+        assert f"the cluster is below level {LAST_LEVEL}" in check_output(nodes[2])
+        for node, use in (*((node, use_this_build) for node in reversed(nodes)), (nodes[0], use_last_release)):
+            node.stop()
+            write(*(other for other in nodes if other is not node))
+            cluster.start(use(node))
+            write(*nodes)
+            eventually(lambda: [store_format(node) for node in nodes] == [LAST_FORMAT] * 3)
+            ok(node, "cluster", "can-stop", "--wait")
+        assert [m.payload for m in release_data.backlog(nodes[1], "sleeper", "during", 2)] == sent
+        check_store(nodes[1], target)
+
+
+def test_the_old_nodes_serve_while_the_first_upgraded_node_waits_for_a_missing_one(target, tmp_path):
+    cluster = left_at_the_older_level(target, tmp_path)
+    with cluster as (new, old, missing):
+        cluster.start(new, old, missing)
+        missing.stop()
+        new.stop()
+        start = cluster.threads.submit(use_this_build(new).start)
+        eventually(lambda: "node n3@127.0.0.1 is not connected" in ctl(new, "status").stdout)
+        check_store(old, target)    # the waiting node completes its majority
+        assert store_format(new) == LAST_FORMAT - 1
+        cluster.start(missing)
+        start.result()
+        eventually(lambda: [store_format(node) for node in cluster.nodes] == [LAST_FORMAT] * 3)
+        assert release_data.backlog(new, "reader", "plant/a") == []
+
+
+def test_a_cluster_of_one_node_at_the_older_level_starts(target, tmp_path):
+    cluster = left_at_the_older_level(target, tmp_path)
+    with cluster as (last, *others):
+        cluster.start(*cluster.nodes)
+        for node in others:
+            ok(node, "cluster", "leave", "--wait")
+            node.stop()
+        last.stop()
+        assert store_format(last) == LAST_FORMAT - 1
+        use_this_build(last).start()
+        assert store_format(last) == LAST_FORMAT
+        check_store(last, target)
+
+
+def test_a_single_broker_that_is_held_at_the_older_level_starts_without_the_setting(target):
+    held, b = f"\ncluster.link.feature_level = {LAST_LEVEL - 1}\n", release_data.single(target.url)
+    unpack("0.7.0", "stopped", b.data_dir)
+    b.write_conf(b.conf_file.read_text() + held)
+    b.program = previous_program()
+    with b:
+        b.stop()
+        b.program, before = None, digests(b.data_dir / "store")
+        assert "remove the setting" in check_output(b) and "remove the setting" in refusal(b)
+        assert digests(b.data_dir / "store") == before
+        b.write_conf(b.conf_file.read_text().replace(held, "\n"))
+        b.start()
+        check_store(b, target)
+
+
+def test_nodes_that_are_held_below_the_oldest_level_are_refused_until_they_drop_the_setting(target):
+    cluster = old_cluster("0.7.0", "stopped", target)
+    with cluster as nodes:
+        cluster.start(*(use_last_release(node, LAST_LEVEL - 1) for node in nodes))
         nodes[0].stop()
         start = cluster.threads.submit(use_this_build(nodes[0]).start)
-        eventually(lambda: "too old for the other" in nodes[0].log_text())
+        eventually(lambda: "too old for the other: upgrade it, or remove its cluster.link.feature_level" in nodes[0].log_text())
         nodes[0].process.terminate()
         assert start.exception() and store_format(nodes[0]) == LAST_FORMAT - 1
-        cluster.start(use_last_release(nodes[0], 15))
+        for node in nodes:    # the steps of the upgrade guide
+            if node.running:
+                node.stop()
+            cluster.start(use_last_release(node))
+        eventually(lambda: [store_format(node) for node in nodes] == [LAST_FORMAT] * 3)
+        nodes[0].stop()
+        cluster.start(use_this_build(nodes[0]))
         check_store(nodes[0], target)

@@ -4,7 +4,7 @@ from support.nodes.action_queues import MACHINES, Deliveries, action_settings, a
 from support.nodes.cluster import Cluster, Node
 from support.nodes.cluster_steps import PATIENCE
 from support.nodes.lifecycle import pod, start
-from support.nodes.releases import use_last_release, use_this_build
+from support.nodes.releases import use_old_writer, use_this_build
 from support.servers.gate import Gate
 from support.servers.targets import HttpServer
 from support.waiting import eventually
@@ -17,7 +17,7 @@ def test_queues_of_0_1_0_drain_before_new_records_are_replicated():
         gate.close()
         cluster = Cluster(3, action_settings(gate.port), timeout_scale=1)
         for node in cluster.nodes:
-            use_last_release(node, 10)
+            use_old_writer(node, 10)
         with cluster as nodes:
             send(nodes[0], range(40))
             for node in nodes:

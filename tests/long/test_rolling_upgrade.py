@@ -87,7 +87,7 @@ def test_a_rolling_upgrade_loses_and_doubles_nothing():
         check_store_is_refused_unchanged(nodes[0], previous_program())
 
 
-def test_clean_sessions_replace_each_other_and_keys_find_their_members_once_the_level_is_raised():
+def test_clean_sessions_replace_each_other_and_keys_find_their_members_on_both_releases():
     def owners(node):
         with come(node, "device", clean=True, properties=()) as device:
             for key in range(30):
@@ -108,10 +108,8 @@ def test_clean_sessions_replace_each_other_and_keys_find_their_members_once_the_
         on_one_node = owners(nodes[1])
         members[1].say_goodbye()
         members[1].come(nodes[2])
-        replace(cluster, nodes[0], None)
-        ok(nodes[0], "cluster", "can-stop", "--wait")
-        ok(nodes[0], "cluster", "raise-level")
-        eventually(lambda: owners(nodes[0]) == on_one_node)
+        for node in nodes:
+            eventually(lambda: owners(node) == on_one_node)
 
 
 def test_nodes_with_new_volumes_keep_the_level_until_the_file_of_the_chart_raises_it(tmp_path):

@@ -6,7 +6,7 @@ from support.nodes.api import Api
 from support.nodes.cluster import Cluster, Node
 from support.nodes.cluster_sessions import session_of
 from support.nodes.cluster_steps import PATIENCE, ctl, publish_all
-from support.nodes.releases import THIS_FORMAT, store_format, use_last_release, use_this_build
+from support.nodes.releases import THIS_FORMAT, store_format, use_old_writer, use_this_build
 from support.waiting import eventually
 
 REPLICATED = "durable.replicas = 3\ncluster.bootstrap_wait = 0s\n"    # one node of two does not wait for the other
@@ -115,7 +115,7 @@ def test_a_new_node_keeps_the_placement_and_the_filters_of_an_earlier_release():
     """The new node has no shard, so it acknowledges by what the migrated node tells it."""
     def make(number, conf):
         node = Node(conf + ("\nnode.role = replicant" if number else ""))
-        return node if number else use_last_release(node, 11)    # that level has no spread placement
+        return node if number else use_old_writer(node, 11)    # that level has no spread placement
 
     cluster = Cluster(2, REPLICATED, later=1, make=make, timeout_scale=1)
     with cluster as (old, new):

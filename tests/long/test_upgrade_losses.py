@@ -5,7 +5,7 @@ from support.mqtt.durable_steps import come, numbered, send
 from support.nodes.broker import SECURE, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
-from support.nodes.releases import KEEP_ROLLBACK, previous_program
+from support.nodes.releases import KEEP_ROLLBACK, LAST_LEVEL, previous_program, use_last_release, use_this_build
 from support.waiting import eventually
 
 SMALL = SECURE + "node.workers = 1\ndurable.shards = 1\n"
@@ -68,6 +68,21 @@ def test_a_single_broker_keeps_its_losses():
         assert (len(listed(b, WARNING)), listed(b, CRITICAL)) == (3, [("c", 3)])
 
 
+def test_losses_that_were_recorded_below_the_oldest_level_are_kept():
+    with use_last_release(Broker(SMALL), LAST_LEVEL - 1) as b:
+        expire(b, "ab")
+        visit(b, "a")
+        await_losses(b, CRITICAL, "a")
+        b.stop()
+        assert [file.name for file in b.data_dir.glob("*.jsonl")] == ["unsaved_losses.jsonl"]
+        use_this_build(b).start()
+        visit(b, "b")
+        await_losses(b, CRITICAL, "ab")
+        b.restart()
+        assert [file.name for file in b.data_dir.glob("*.jsonl")] == ["losses.jsonl"]
+        assert listed(b, WARNING) == listed(b, CRITICAL) == [("a", 3), ("b", 3)]
+
+
 def test_old_and_new_nodes_read_the_losses_of_each_other():
     def replace(program, *replaced):
         for node in replaced:
@@ -100,7 +115,6 @@ def test_old_and_new_nodes_read_the_losses_of_each_other():
 
 
 def test_an_upgraded_leader_keeps_the_losses_that_it_took_over():
-    """Release 0.7.0 does not save them if it has an alarm already, so only its row in the table has them."""
     def lists():
         alarms = json.loads(staying[0]._ask_locally(b"GET /api/v5/alarms?activated=true")[1])["data"]
         return {nodes[int(row["node"][1]) - 1]: len(row["details"]["losses"]) for row in alarms if row["name"] == CRITICAL}

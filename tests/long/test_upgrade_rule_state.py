@@ -5,7 +5,7 @@ import time
 from support.nodes.cluster import Cluster
 from support.nodes.data_path import DataPath
 from support.nodes.federation_peers import client, send_all
-from support.nodes.releases import use_last_release, use_this_build
+from support.nodes.releases import use_old_writer, use_this_build
 from support.waiting import eventually
 
 LEVEL_OF_0_3 = 12
@@ -40,7 +40,7 @@ def check_results(node):
 def test_windows_counters_history_and_joins_continue():
     hour_ms = (int(time.time()) // 3600 - 5) * HOUR_MS
     b = DataPath(CONF)
-    use_last_release(b, LEVEL_OF_0_3)
+    use_old_writer(b, LEVEL_OF_0_3)
     with b:
         client(b, "reader", "out/#", durable=True).disconnect()
         send(b, hour_ms, range(4))
@@ -63,7 +63,7 @@ def test_they_continue_in_a_cluster():
     hour_ms = (int(time.time()) // 3600 - 5) * HOUR_MS
     cluster = Cluster(3, CONF, timeout_scale=1)
     for node in cluster.nodes:
-        use_last_release(node, LEVEL_OF_0_3)
+        use_old_writer(node, LEVEL_OF_0_3)
     with cluster as nodes:
         client(nodes[0], "reader", "out/#", durable=True).disconnect()
         send(nodes[0], hour_ms, range(3))

@@ -3,6 +3,7 @@ import struct
 import subprocess
 
 import pytest
+from integration.auth.test_session_owner import check_owners_of_older_rows, client_contexts  # noqa: F401 (the fixture tls)
 from support.faults.crash import shim
 from support.nodes import release_data
 from support.nodes.action_queues import Deliveries, action_settings, await_replication, send
@@ -164,3 +165,8 @@ def test_a_queue_of_the_last_release_keeps_its_jobs_unless_a_retention_was_asked
         b.hurry_until(lambda: {"queue_dropping/short", "queue_dropping/week"} <= {a["name"] for a in api.get("/alarms").json["data"]})
         with client(b, "", "$queue/default") as worker:
             assert worker.message().payload == b"job"
+
+
+@pytest.mark.parametrize("more", ["", ", mqtt.session_owner = any"], ids=["plain", "unrecorded"])
+def test_sessions_of_level_16_keep_their_owners(tls, more):
+    check_owners_of_older_rows(tls, f"cluster.link.feature_level = 16{more}\n", previous_program())

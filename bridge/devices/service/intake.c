@@ -179,9 +179,7 @@ bool intake_has_proved_sender(const struct intake *in)
 /* With the lock held, or on the service's worker. NULL: it is no device's topic for commands. */
 static const json_t *route_of_command(struct view topic)
 {
-    return service_is_below_level()
-               ? NULL
-               : json_object_getn(routes.device_topics, topic.p, topic.len - strlen(COMMAND_LEVEL));
+    return json_object_getn(routes.device_topics, topic.p, topic.len - strlen(COMMAND_LEVEL));
 }
 
 static const char *device_of_command(struct view topic)
@@ -223,7 +221,7 @@ static bool is_from_gateway(struct view topic)
 {
     bool found = false;
 
-    if (!atomic_load_explicit(&routes.has_sources, memory_order_relaxed) || service_is_below_level())
+    if (!atomic_load_explicit(&routes.has_sources, memory_order_relaxed))
         return false;
     (void)pthread_rwlock_rdlock(&routes.lock);
     for (size_t i = 0; i < json_array_size(routes.source_filters) && !found; i++)

@@ -408,7 +408,7 @@ void ownership_tick(void)
 {
     uint64_t now_ms = clock_boottime_ms();
 
-    if (!service_is_clustered() || service_is_below_level())
+    if (!service_is_clustered())
         return;
     for (size_t i = 0; i < service.count; i++)
         wind_down(service.devices[i], now_ms);

@@ -27,7 +27,6 @@
 #include "broker/lib/base/os/timed_wait.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 
 enum { TICK_MS = 100, TICKS_PER_SECOND = 1000 / TICK_MS, CLOSE_TICKS = 3 * TICKS_PER_SECOND, HEADER_ROOM = 2 * KIB };
 
@@ -35,8 +34,6 @@ enum { TICK_MS = 100, TICKS_PER_SECOND = 1000 / TICK_MS, CLOSE_TICKS = 3 * TICKS
 enum { UNKNOWN_BURST_MESSAGES = 30000 };
 
 #define SENDER "$devices"
-#define BELOW_LEVEL \
-    "a cluster reads devices from feature level 17 on: upgrade all nodes, run `ctl cluster raise-level`, and reload"
 
 /* The section as main has read it, on its way to the worker. */
 struct change {
@@ -499,19 +496,12 @@ static bool has_section(const struct conf *conf)
     return conf->devices && (conf->devices->count > 0 || conf_value_is_scalar(conf->devices));
 }
 
-bool service_is_below_level(void)
-{
-    return service_is_clustered() && !node_state_all_know(service.broker->state, LINK_FEATURE_0_8);
-}
-
 void devices_find_invalid(const struct conf *conf, struct conf_report *report)
 {
     struct device_list list;
 
     if (!has_section(conf))
         return;
-    if (service.broker && service.broker->state && service_is_below_level())
-        conf_report_at(report, conf, CONF_INVALID, "devices", "%s", BELOW_LEVEL);
     section_read(conf, node_state_expects_peers(conf->data_dir, conf), report, &list);
     device_list_fini(&list);
 }
@@ -545,8 +535,6 @@ static struct change *read_change(const struct conf *conf)
     c = mem_zalloc(sizeof(*c));
     conf_report_init(&report);
     section_read(conf, service_is_clustered(), &report, &c->list);
-    if (has_section(conf) && service_is_below_level())
-        log_error(NULL, "devices_refused reason=\"%s\"", BELOW_LEVEL);
     for (const struct conf_issue *n = report.items; n < report.items + report.count; n++)
         log_at(n->severity == CONF_INVALID ? LOG_ERROR : LOG_WARN, NULL,
                "device_setting_wrong file=%s line=%u key=%s reason=\"%s\"", n->file, n->line, n->key, n->message);
@@ -587,8 +575,7 @@ static void on_conf_changed(UNUSED struct broker *b, UNUSED const struct conf *b
 /* A node without devices also takes commands for the others, and sweeps their tables while it leads them. */
 static void follow_other_nodes(struct worker *w)
 {
-    if (w == service_worker() && service_is_clustered() && !service_is_below_level() && !service.is_closing &&
-        intake_exchange_routes())
+    if (w == service_worker() && service_is_clustered() && !service.is_closing && intake_exchange_routes())
         start_timer(w);
 }
 

@@ -82,9 +82,8 @@ struct live_device *service_find(const char *name);
 struct live_device *service_find_by_id(uint32_t id);
 /* False: the device has no such tag. */
 MUST_USE bool live_device_find_tag(struct live_device *d, struct view name, uint32_t *index);
-/* Thread: any. Below the feature level for devices, their topics are ordinary ones. */
+/* Thread: any. */
 bool service_is_clustered(void);
-bool service_is_below_level(void);
 
 /* This node publishes for the device. */
 static inline bool service_reads(const struct live_device *d)

@@ -153,7 +153,7 @@ static bool is_clone(struct fed_session *s)
     return true;
 }
 
-#define FED_OLDEST_RELEASE "0.7.0"
+#define FED_OLDEST_RELEASE "0.8.0"
 
 /* Both ends keep their queues until the older one is updated. */
 static bool is_supported(struct fed_session *s)

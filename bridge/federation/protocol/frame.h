@@ -20,8 +20,7 @@
  *   RELAY      compressed1 raw_length4 | a site of the sender (bridge/federation/status/relay.h)
  *   RESTORED   restored6 unix6           before any batch: the first start after the sender's restore, and its clock
  *
- * A site of release 0.7.0 sends capabilities only if the CONNACK has the user property FED_CAPABILITIES_PROPERTY. Fields of a
- * capability follow in the order of its bit, if the sender has that bit. What follows the known fields is ignored.
+ * Fields of a capability follow in the order of its bit, if the sender has that bit. What follows the known fields is ignored.
  *
  * Ownership  decoding yields views into the input.
  * Threads    any. A codec belongs to one thread.
@@ -35,8 +34,6 @@ enum {
     FED_FILTER_MAX = 1024,
     FED_HISTORY_BYTES = 16 * KIB,
 };
-
-#define FED_CAPABILITIES_PROPERTY "mainspring-capabilities"
 
 /* A function that both ends must have. A bit is never given another meaning. */
 enum fed_capability {

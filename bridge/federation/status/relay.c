@@ -11,7 +11,6 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/mqtt/utf8.h"
 #include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 #include "storage/shard/placement.h"
 
@@ -170,7 +169,6 @@ static bool take_entry(struct fed_session *s, struct cursor *c)
     return true;
 }
 
-/* Below the feature level, the frames only keep the history of the compression in step. */
 void fed_relay_received(struct fed_session *s, struct view body)
 {
     struct buffer entry = { 0 };
@@ -178,7 +176,7 @@ void fed_relay_received(struct fed_session *s, struct view body)
         s->peer->role == FED_SITE && fed_body_unpack(s->link.codec, &s->relay.history, body, UNPACKED_MAX, &entry);
     struct cursor c = cursor_of(buffer_view(&entry));
 
-    if (!is_valid || (node_state_all_know(fed.broker->state, LINK_FEATURE_0_8) && !take_entry(s, &c)))
+    if (!is_valid || !take_entry(s, &c))
         fed_link_fail(&s->link, "malformed RELAY frame");
     buffer_fini(&entry);
 }

@@ -259,7 +259,6 @@ static void review_site(const struct review *review, struct fleet_connection *c)
                         "renew", is_to_renew(review, site, &c->login), "grants", "up", fleet_filters_of(&fed_policy(c->peer)->may_send), "down",
                         fleet_filters_of(&fed_policy(c->peer)->may_receive), "bundle_secret", *secret ? secret : NULL);
     (void)json_object_set_new(desired, "takes_refusals", json_true());
-    (void)json_object_set_new(desired, "takes_findings", json_true()); /* release 0.7.0 reads it */
     replace_json(&state->offered, json_object());
     fleet_offers_add(desired, &review->snapshot, site, state->offered);
     if (!json_equal(desired, state->desired))

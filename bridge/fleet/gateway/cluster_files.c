@@ -7,7 +7,6 @@
 #include "bridge/fleet/fleet.h"
 #include "broker/core/broker.h"
 #include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 #include "conf/settings/features/managed.h"
 
@@ -17,7 +16,7 @@
 static const char *const names[] = { FLEET_AUTHORITIES_FILE, FLEET_IDENTITY_FILE, FLEET_NEXT_FILE, CONF_LINK_FILE };
 
 static struct {
-    _Atomic(struct tables *) tables; /* NULL: this broker is alone, or its cluster is of release 0.7.0 */
+    _Atomic(struct tables *) tables; /* NULL: this broker is alone */
     pthread_mutex_t          lock;   /* of the files, while the rows are copied to them */
     atomic_bool              has_new_rows, has_new_link;
 } shared = { .lock = PTHREAD_MUTEX_INITIALIZER };
@@ -118,7 +117,7 @@ static void on_row(UNUSED void *arg, struct view key, UNUSED const struct view *
 
 bool fleet_follow_cluster(const struct broker *b)
 {
-    if (!b->state || !b->state->membership || !node_state_all_know(b->state, LINK_FEATURE_0_8))
+    if (!b->state || !b->state->membership)
         return false;
     if (!atomic_exchange(&shared.tables, b->state->tables))
         tables_watch(b->state->tables, TABLES_FEATURES, on_row, NULL);

@@ -25,10 +25,10 @@ void api_feature_level(struct call *c)
     struct buffer            obstacle = { 0 };
     uint16_t                 level = api_level_in_force(c->broker);
 
-    _Static_assert(LINK_FEATURE == LINK_FEATURE_0_8 && LINK_FEATURE == LINK_FEATURE_OLDEST + 1,
+    _Static_assert(LINK_FEATURE == LINK_FEATURE_0_9 && LINK_FEATURE == LINK_FEATURE_OLDEST + 1,
                    "name what waits for a new level");
     if (level < LINK_FEATURE)
-        (void)json_array_append_new(waiting, json_string("the settings and stored records of release 0.8.0"));
+        (void)json_array_append_new(waiting, json_string("the settings and stored records of release 0.9.0"));
     if (level < LINK_FEATURE && state->membership)
         (void)feature_level_can_rise(state->membership, LINK_FEATURE, &obstacle);
     else if (level < LINK_FEATURE)

@@ -4,7 +4,6 @@
 
 #include "auth/authn/stored_data.h"
 #include "auth/authz/acl_builtin.h"
-#include "auth/client_acl.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/routing/page_rows.h"
@@ -14,8 +13,6 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/state_memory.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 
 /* ---- banned ---- */
@@ -246,11 +243,10 @@ static void list_rules(struct call *c, enum acl_for whom, const char *name, cons
     page_reply_numbered(c, &w.list.page, &w.list.rows, w.list.count);
 }
 
-/* acl_builtin_check(), and whether every node can store and read the list. */
-static enum status check_rules(const struct call *c, const json_t *rules, char *error, size_t size)
+/* acl_builtin_check(), and whether the list fits into a row. */
+static enum status check_rules(const json_t *rules, char *error, size_t size)
 {
-    struct client_acl *acl = NULL;
-    enum status        st = acl_builtin_check(rules, error, size);
+    enum status st = acl_builtin_check(rules, error, size);
 
     if (st != ST_OK)
         return st;
@@ -258,20 +254,13 @@ static enum status check_rules(const struct call *c, const json_t *rules, char *
         (void)snprintf(error, size, "the rules take more than %d bytes as JSON", TABLES_VALUE_MAX);
         return ST_LIMIT;
     }
-    if (node_state_all_know(c->broker->state, LINK_FEATURE_0_8))
-        return ST_OK;
-    st = client_acl_read(rules, NULL, 0, &acl, error, size);    /* release 0.7.0 ignores a list that this refuses */
-    client_acl_free(acl);
-    if (st != ST_OK)
-        (void)snprintf(error, size, "more than %d rules or topics need feature level %d", CLIENT_ACL_RULES_MAX,
-                       LINK_FEATURE_0_8);
-    return st;
+    return ST_OK;
 }
 
 static bool put_rules(struct call *c, enum acl_for whom, struct view who, const json_t *rules)
 {
     char        error[256] = "";
-    enum status st = check_rules(c, rules, error, sizeof(error));
+    enum status st = check_rules(rules, error, sizeof(error));
 
     if (st == ST_OK)
         st = acl_builtin_put(whom, who, rules, error, sizeof(error));
@@ -297,7 +286,7 @@ static bool are_valid_rules(struct call *c, const json_t *rules, size_t row_numb
             return false;
         }
     }
-    if (check_rules(c, rules, error, sizeof(error)) != ST_OK) {
+    if (check_rules(rules, error, sizeof(error)) != ST_OK) {
         reply_error(c, 400, "BAD_REQUEST", "%s, in row %zu", error, row_number);
         return false;
     }

@@ -148,11 +148,7 @@ export async function api(method, path, body, type = "application/json") {
 export const get = (path, query) => api("GET", path + (query ? `?${new URLSearchParams(query)}` : ""));
 
 // What the server says that this request would delete, replace or open, as sentences.
-// Below feature level 17 a node of release 0.7.0 may answer, which ignores dry_run and makes the change. Such a node names no level.
 export async function consequencesOf(method, path, body) {
-    const { feature_level: level = 0 } = await get("/whoami");
-
-    if (level < 17) return ["The consequences cannot be shown until the upgrade is finished."];
     return (await api(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body)).consequences;
 }
 

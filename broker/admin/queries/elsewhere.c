@@ -120,28 +120,8 @@ static void put_header(struct buffer *b, const struct http_head *h, const char *
         buffer_printf(b, "%s: %.*s\r\n", name, VIEW_ARG(value));
 }
 
-/* Release 0.7.0 lacks the routes below /ctl. Its commands print the same documents with `--here --json`. */
-static bool asks_by_command(const struct call *c)
-{
-    return c->request->command && c->route->access == LOCAL && !node_state_all_know(c->broker->state, LINK_FEATURE_0_8);
-}
-
-static void write_command(const json_t *command, struct buffer *out)
-{
-    json_t *words = json_deep_copy(command);
-    char   *text;
-
-    (void)json_array_append_new(words, json_string("--here"));
-    (void)json_array_append_new(words, json_string("--json"));
-    text = json_dumps(words, JSON_COMPACT);
-    buffer_printf(out, "POST /api/v5/ctl HTTP/1.1\r\ncontent-length: %zu\r\n\r\n%s", strlen(text), text);
-    free(text);
-    json_decref(words);
-}
-
 /* The request as it came, with `more` behind its query; or a GET of `target`. */
-static void write_question(const struct call *c, const char *target, const char *more, bool by_command,
-                           struct buffer *out)
+static void write_question(const struct call *c, const char *target, const char *more, struct buffer *out)
 {
     const struct http_head *h = &c->request->head;
 
@@ -149,10 +129,6 @@ static void write_question(const struct call *c, const char *target, const char 
     put_le_view(out, view_of(c->who.name), 2);
     if (target) {
         buffer_printf(out, "GET %s HTTP/1.1\r\n\r\n", target);
-        return;
-    }
-    if (by_command) {
-        write_command(c->request->command, out);
         return;
     }
     buffer_printf(out, "%s ", http_method_name(h->method));
@@ -195,25 +171,6 @@ static void write_reply(const struct http_response *r, struct buffer *out)
     put_le_view(out, buffer_view(&r->body), 4);
 }
 
-/* Turns the output of a command into the answer of its route. A failure is { ok: false, text }. */
-static void convert_command_output(const struct call *c, struct node_question *q)
-{
-    struct http_response r = { .status = 200 };
-    json_t              *output;
-
-    buffer_append_view(&r.body, read_reply(q).body);
-    output = json_text_read(buffer_view(&r.body), 0, NULL);
-    if (json_is_false(json_object_get(output, "ok"))) {
-        bool lacks_subject = c->route->method == HTTP_DELETE && strcasestr(json_text_at(output, "text"), "not found");
-
-        r.status = lacks_subject ? 404 : 400;
-    }
-    buffer_fini(&q->answer);
-    write_reply(&r, &q->answer);
-    buffer_fini(&r.body);
-    json_decref(output);
-}
-
 /* One question for each of the others, in their order; those that cannot be asked, or do not answer, are noted. */
 struct round {
     struct others        *others;
@@ -226,9 +183,8 @@ static struct round ask_within(struct call *c, struct others *others, const char
 {
     struct round r = { .others = others, .questions = mem_zalloc((others->count + 1) * sizeof(struct node_question)) };
     size_t       n = 0;
-    bool         by_command = !target && others->count > 0 && asks_by_command(c);
 
-    write_question(c, target, more, by_command, &r.bytes);
+    write_question(c, target, more, &r.bytes);
     for (size_t i = 0; i < others->count; i++) {
         if (is_missing(c, &others->of[i])) {
             note_missing(c, others->of[i].name);
@@ -241,8 +197,6 @@ static struct round ask_within(struct call *c, struct others *others, const char
     if (n > 0)
         node_ask(c->broker->asks, r.questions, n, wait_ms);
     for (size_t i = 0; i < n; i++) {
-        if (by_command && read_reply(&r.questions[i]).status == 200)
-            convert_command_output(c, &r.questions[i]);
         if (read_reply(&r.questions[i]).status != 0)
             continue;
         log_limited(LOG_WARN, NULL, "cluster_node_silent node=%s path=%.*s", others->of[i].name,

@@ -4,8 +4,6 @@
 
 #include "broker/admin/admin.h"
 #include "broker/admin/settings/dry_run.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 #include "conf/settings/features/anonymous_access.h"
 
 /* It may decide about logins and access. */
@@ -133,21 +131,8 @@ bool dry_run_is_local_for_lack_of_file(const struct conf *conf)
     return bind && !*bind->file && l && l->enable;
 }
 
-/* Until release 0.7.0, a gateway without a file listened on all addresses. */
-static void check_gateway_without_file(const struct conf *conf, struct conf_report *report)
-{
-    uint16_t stored_level = node_state_stored_level(conf->data_dir);
-
-    if (dry_run_is_local_for_lack_of_file(conf) && stored_level > 0 && stored_level < LINK_FEATURE_0_8)
-        conf_report_add(report, CONF_ERROR, NULL, 0, "listeners.tcp.bind",
-                        "to keep admitting other hosts, write `auth.allow_anonymous = true` into /etc/nanomq.conf. "
-                        "Without a file, this release listens only on loopback; if that is enough, write "
-                        "`listeners.tcp.bind = \"127.0.0.1:1883\"` there");
-}
-
 void dry_run_profile(const struct conf *conf, struct conf_report *report)
 {
-    check_gateway_without_file(conf, report);
     if (conf->profile != CONF_PROFILE_SECURE)
         return;
     if (check_listeners(conf, report) && conf->authorization.no_match == CONF_NO_MATCH_DENY && !has_access_rules(conf))

@@ -9,7 +9,7 @@
 #include "broker/lib/base/file.h"
 #include "broker/store/node_state.h"
 #include "cluster/link/links.h"
-#include "conf/settings/features/anonymous_access.h"
+#include "conf/settings/conf.h"
 #include "conf/settings/features/managed.h"
 #include "conf/settings/walk.h"
 
@@ -129,28 +129,6 @@ static bool is_fleet_update(const char *data_dir)
            view_starts_with(view_of(program), view_of(folder));
 }
 
-/* Release 0.7.0 allowed the clients of a loopback listener what no rule matches, also those that log in. */
-static void report_loopback_logins(const struct conf *conf, struct conf_report *report)
-{
-    char key[400];
-
-    if (conf->profile == CONF_PROFILE_LEGACY || conf_key_is_set(conf, "authorization.no_match"))
-        return;
-    for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
-        bool takes_certificates =
-            (l->type == CONF_SSL || l->type == CONF_WSS) && l->ssl_options.verify == CONF_VERIFY_PEER;
-        bool has_logins = !conf_admits_anonymous(conf, l, true, takes_certificates);
-
-        if (!l->enable || !has_logins || !conf_listener_is_on_loopback(l))
-            continue;
-        conf_listener_key(l, key, sizeof(key));
-        conf_report_at(
-            report, conf, CONF_NOTICE, key,
-            "after the upgrade, a client that logs in on this loopback listener needs an access rule for its "
-            "topics; test each with `ctl acl explain`");
-    }
-}
-
 void setting_levels_report(const struct conf *conf, struct conf_report *report)
 {
     const char *key = "cluster.link.feature_level";
@@ -159,23 +137,22 @@ void setting_levels_report(const struct conf *conf, struct conf_report *report)
     bool        is_old = stored_level != 0 && stored_level < LINK_FEATURE_OLDEST;
     bool        is_single = !node_state_expects_peers(conf->data_dir, conf);
 
-    if (stored_level != 0 && stored_level < LINK_FEATURE)
-        report_loopback_logins(conf, report);
     if (limit != 0 && limit < LINK_FEATURE_OLDEST)
-        conf_report_at(report, conf, CONF_ERROR, key, "this release needs at least %d; remove the setting",
-                       LINK_FEATURE_OLDEST);
+        conf_report_at(report, conf, CONF_ERROR, key, "this release needs at least %d; remove the setting%s",
+                       LINK_FEATURE_OLDEST, is_single ? "" : " from all nodes, and restart them before the upgrade");
     else if (is_old && is_fleet_update(conf->data_dir))
         conf_report_at(report, conf, CONF_ERROR, key,
-                       "update this gateway to release 0.7.0 and finish that update first");
+                       "update this gateway to release 0.8.0 and finish that update first");
     else if (is_old && !is_single)
-        conf_report_at(report, conf, CONF_NOTICE, key,
-                       "the cluster is below level %d, so this node serves clients only when all nodes are connected "
-                       "and run release 0.7.0 or later",
-                       LINK_FEATURE_OLDEST);
+        conf_report_at(
+            report, conf, CONF_NOTICE, key,
+            "the cluster is below level %d, so this node serves clients only when all nodes are connected "
+            "and run release 0.8.0 or later; it then raises the level, which ends a rollback to older releases",
+            LINK_FEATURE_OLDEST);
     else if (stored_level != 0 && stored_level < LINK_FEATURE && is_single && limit == 0)
         conf_report_at(
             report, conf, CONF_NOTICE, key,
-            "the next start raises the format of the store; to keep a rollback to release 0.7.0 open, set %d",
+            "the next start raises the format of the store; to keep a rollback to release 0.8.0 open, set %d",
             LINK_FEATURE_OLDEST);
 }
 

@@ -9,7 +9,7 @@
 struct conf_report;
 struct node_state;
 
-/* For `mainspring check`: a level that this release cannot keep, and what the next start does to an older store and its clients. */
+/* For `mainspring check`: a level that this release cannot keep, and what the next start does to an older store. */
 void setting_levels_report(const struct conf *conf, struct conf_report *report);
 /* Calls `error` for each such value of `candidate` that `running` does not have already. */
 void setting_levels_check(const struct node_state *state, const struct conf *running, const struct conf *candidate,

@@ -35,7 +35,8 @@
  *   what1 [group8] [publisher8] qos1 flags1 expiry4 tlen2 topic plen4 properties len4 payload [slen2 sender]
  *                                         PLAIN_BY has only the publisher
  *   CONNECTED_STAMP stamp8 len2 client_id owner8
- *   CONNECTED_US                          at level 16 instead, with the sender's UTC in microseconds
+ *   CONNECTED_US                          the same with the sender's UTC in microseconds. It is only read: a node of 0.8.0
+ *                                         sends it until it sees level 17, which this node may have seen first
  *   ASK_RETAINED         RETAINED_END         RETAINED qos1 ... as above
  *   OF_GROUP len2 word   GIVEN len2 word qos1 ... as above
  *   PAUSE ms2                             alone in its box: forward_throttle.h
@@ -283,14 +284,13 @@ void nodes_client_connected(struct worker *w, const struct client_info *client, 
 {
     struct nodes        *n = w->broker->nodes;
     struct nodes_worker *own = n ? nodes_worker_of(w) : NULL;
-    bool                 has_stamp = n && node_state_all_know(w->broker->state, LINK_FEATURE_0_8);
 
     for (uint64_t to = n ? atomic_load_explicit(&n->up, memory_order_acquire) : 0; to; to &= to - 1) {
         unsigned       i = (unsigned)__builtin_ctzll(to);
         struct buffer *box = box_for(w, own, i);
 
-        put_le(box, has_stamp ? CONNECTED_STAMP : CONNECTED_US, 1);
-        put_le(box, has_stamp ? stamp : client->connected_unix_us, 8);
+        put_le(box, CONNECTED_STAMP, 1);
+        put_le(box, stamp, 8);
         put_le_view(box, client->client_id, 2);
         put_le(box, owner, 8);
         own->filled |= UINT64_C(1) << i;
@@ -362,8 +362,6 @@ void nodes_tick(struct worker *w)
     if (w->index != 0)
         return;
     (void)retained_fence_poll(w); /* a round that nobody waits for any more must end too */
-    if (node_state_all_know(w->broker->state, LINK_FEATURE_0_8))
-        routes_name_members(w->broker->nodes);
 }
 
 bool nodes_are_behind(const struct worker *w)
@@ -641,8 +639,6 @@ struct nodes *nodes_new(struct broker *b, struct links *links)
 void nodes_serve(struct nodes *n)
 {
     log_pressure_set_reporter(report_log_pressure, n);
-    if (node_state_all_know(n->broker->state, LINK_FEATURE_0_8))
-        routes_name_members(n);
     atomic_store_explicit(&n->serving, true, memory_order_release);
 }
 

@@ -89,7 +89,7 @@ static uint64_t best_own_score(struct shared_group *here, uint64_t key)
     return best;
 }
 
-/* The node of the key's member. Nodes of level 16 do not name their members, and all take the key as a place. */
+/* The node of the key's member. A node's count of members arrives before their names; until then, the key is a place. */
 static unsigned node_of_key(const struct candidates *c, uint64_t key)
 {
     struct remote_group_item *g = c->group;

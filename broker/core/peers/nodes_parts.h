@@ -65,7 +65,7 @@ struct remote_group_item {
     atomic_uint           turn;                             /* round_robin_per_group */
     atomic_ushort         publishers[SHARED_PUBLISHERS];    /* round_robin: whose turn it is; sticky: 1 + where it stays */
     pthread_mutex_t       lock;
-    struct table          named;                            /* struct remote_member, under the lock; empty at level 16 */
+    struct table          named;                            /* struct remote_member, under the lock */
     struct qsbr_item      retired;
 };
 
@@ -80,7 +80,6 @@ struct nodes {
     atomic_uint          version;             /* moves when somebody wants something else */
     struct table         groups;              /* struct remote_group_item; of the thread "links" */
 
-    atomic_bool          names_members;       /* routes_name_members() */
     atomic_bool          changed;             /* there is something in `changes` */
     pthread_mutex_t      lock;                /* taken before that of a shared group, and that of the links */
     struct key_counts    counts;              /* under the lock, as the rest */
@@ -108,8 +107,6 @@ void nodes_resend_to_group(struct worker *w, struct message *m, unsigned node, u
 void     routes_init(struct nodes *n);
 void     routes_fini(struct nodes *n);
 void     routes_flush(struct nodes *n);
-/* All nodes have level 17: they are told of each member of a shared group, now and from now on. Again: nothing. */
-void     routes_name_members(struct nodes *n);
 /* Sends a record of LINK_ROUTES behind all changes so far, or not at all. */
 void     routes_send_after_changes(struct nodes *n, unsigned i, struct view record);
 uint64_t routes_wanting(struct nodes *n, struct nodes_worker *own, const struct message *m);

@@ -18,7 +18,7 @@
  *   DEPTHS depths8            some keys have these depths
  *   ADD key4    DEL key4
  *   MEMBERS name8 len2 filter members4 len2 group    a shared group has so many members here    NO_GROUP name8
- *   MEMBER name8 id8 client_hash8    behind MEMBERS, from level 17 on: one of them; with a hash of 0, it has left
+ *   MEMBER name8 id8 client_hash8    behind MEMBERS: one of them; with a hash of 0, it has left
  *   SHAPE shape4              some keys have this shape
  *   FENCE, FENCE_ANSWER       retained_fence.c
  */
@@ -42,17 +42,15 @@ static void put_group(struct buffer *b, const struct own_group *g)
     put_le_view(b, g->group->name, 2);
 }
 
-static void put_member(const struct nodes *n, struct buffer *b, const struct shared_member *m, bool is_active)
+static void put_member(struct buffer *b, const struct shared_member *m, bool is_active)
 {
-    if (!atomic_load_explicit(&n->names_members, memory_order_relaxed))
-        return;
     put_le(b, MEMBER, 1);
     put_le(b, m->group->log_name, 8);
     put_le(b, m->id, 8);
     put_le(b, is_active ? m->client_hash : 0, 8);
 }
 
-static void put_group_and_members(const struct nodes *n, struct buffer *b, const struct table_item *item)
+static void put_group_and_members(struct buffer *b, const struct table_item *item)
 {
     const struct own_group *own = CONTAINER_OF(item, const struct own_group, item);
     struct shared_group    *g = own->group;
@@ -60,7 +58,7 @@ static void put_group_and_members(const struct nodes *n, struct buffer *b, const
     put_group(b, own);
     (void)pthread_mutex_lock(&g->lock);
     for (uint32_t i = 0; i < g->count; i++)
-        put_member(n, b, g->members[i], g->members[i]->options.state == SUBSCRIPTION_ACTIVE);
+        put_member(b, g->members[i], g->members[i]->options.state == SUBSCRIPTION_ACTIVE);
     (void)pthread_mutex_unlock(&g->lock);
 }
 
@@ -79,7 +77,7 @@ static bool send_groups(struct nodes *n, unsigned i, struct buffer *b)
 
     for (size_t k = 0; k < n->own_groups.bucket_count; k++) {
         for (const struct table_item *it = n->own_groups.buckets[k]; it && sent; it = it->next) {
-            put_group_and_members(n, b, it);
+            put_group_and_members(b, it);
             if (buffer_len(b) >= FRAME_BYTES)
                 sent = send_to(n, i, b);
         }
@@ -210,20 +208,7 @@ void nodes_member_changed(struct worker *w, const struct shared_member *member, 
     } else {
         g->members = members;
         put_group(&n->changes, g);
-        put_member(n, &n->changes, member, is_active);
-    }
-    note_change(n);
-    (void)pthread_mutex_unlock(&n->lock);
-}
-
-void routes_name_members(struct nodes *n)
-{
-    if (atomic_exchange_explicit(&n->names_members, true, memory_order_relaxed))
-        return;
-    (void)pthread_mutex_lock(&n->lock);
-    for (size_t k = 0; k < n->own_groups.bucket_count; k++) {
-        for (const struct table_item *it = n->own_groups.buckets[k]; it; it = it->next)
-            put_group_and_members(n, &n->changes, it);
+        put_member(&n->changes, member, is_active);
     }
     note_change(n);
     (void)pthread_mutex_unlock(&n->lock);

@@ -13,7 +13,6 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
-#include "broker/store/node_state.h"
 #include "conf/settings/checks/access.h"
 
 struct session_query {
@@ -204,11 +203,10 @@ static void answer_from_session(struct worker *w, void *arg)
 
     if (atomic_load_explicit(&n->serving, memory_order_acquire)) {
         struct session *s = registry_session_on(w->broker->registry, (struct view){ p->client_id, p->client_id_len }, w);
-        bool tells_mountpoint = s && node_state_all_know(w->broker->state, LINK_FEATURE_0_8);
 
         if (s) /* else it is being claimed */
             p->session.owner = session_is_expired(s) ? 0 : last_user_owner(s);
-        send_answer(n, p->to, &p->bytes, p->session, tells_mountpoint ? session_mountpoint(s) : VIEW(""));
+        send_answer(n, p->to, &p->bytes, p->session, s ? session_mountpoint(s) : VIEW(""));
     }
     buffer_fini(&p->bytes);
     free(p);

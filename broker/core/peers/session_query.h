@@ -10,7 +10,7 @@
  *      LINK_SESSION_ANSWER   worker1 number8 owner8 age4 [mountpoint]
  *
  * The age is the seconds since the latest CONNECT; FFFFFFFF: no session. If the session has an owner, its worker answers, because
- * that knows whether the user has been deleted. From feature level 17 on, it adds the session's mountpoint.
+ * that knows whether the user has been deleted. It adds the session's mountpoint.
  *
  * Otherwise the links thread answers, and neither message is dropped under load. So a query waits for a node until it answers or its
  * link goes down.

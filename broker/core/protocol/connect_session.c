@@ -78,8 +78,6 @@ static void put_connack_props(struct buffer *props, const struct connection *c, 
         props_put_view(props, PROP_ASSIGNED_CLIENT_ID, c->client->client_id);
     if (p->props.request_response_info && m->response_information[0] && form != CONNACK_NO_OFFERS)
         props_put_view(props, PROP_RESPONSE_INFO, view_of(m->response_information));
-    if (c->client->is_site) /* bridge/federation/protocol/frame.h */
-        props_put_pair(props, VIEW("mainspring-capabilities"), VIEW("1"));
     if (expiry_s != c->extra->expiry_s)
         props_put_u32(props, PROP_SESSION_EXPIRY, expiry_s);
     if (props_has(&p->props, PROP_AUTH_METHOD)) {

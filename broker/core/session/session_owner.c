@@ -12,8 +12,6 @@
 #include "broker/core/transport/tls_cert.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 #include "conf/settings/conf.h"
 
 enum owner_kind { BY_USERNAME = 0, BY_CERTIFICATE = 1, KIND_BIT = 1 };
@@ -60,11 +58,6 @@ static uint64_t with_mountpoint(uint64_t plain, const struct session_identity *w
     return plain ? ((plain ^ who->mountpoint) & ~(uint64_t)FORM_BITS) | form : 0;
 }
 
-static bool has_only_plain_owners(const struct connection *c)
-{
-    return !node_state_all_know(c->worker->broker->state, LINK_FEATURE_0_8);
-}
-
 /* The importer passes the owner as the password. It connects once to make a session, and again to leave its will. */
 static struct session_identity identity_of_import(const struct connection *c)
 {
@@ -76,19 +69,16 @@ static struct session_identity identity_of_import(const struct connection *c)
 
     if (who.owner == OWNER_NOBODY)
         who.owner = 0;
-    else if (who.owner == 0 || (has_only_plain_owners(c) && !(who.owner & PLAIN_BIT)))
+    else if (who.owner == 0)
         who.owner = who.username;
     return who;
 }
 
-/* Nodes of 0.7.0 know neither tokens nor client IDs as owners, and would refuse a client whose name changes. */
 static uint64_t choose_owner(const struct connection *c, const struct session_identity *who)
 {
     uint64_t name = who->name_counts ? who->username : 0;
     uint64_t first = name && c->zone->mqtt.session_owner == CONF_OWNER_USERNAME ? name : who->certificate;
 
-    if (has_only_plain_owners(c))
-        return first || who->id_is_enough ? first : name;
     if (first || name)
         return with_mountpoint(first ? first : name, who);
     return with_mountpoint(who->subject ? who->subject : who->client_id, who);
@@ -125,7 +115,7 @@ uint64_t session_owner_to_store(const struct connection *c, uint64_t owner)
 {
     bool has_proved_name = c->client->proved.username != PROOF_NONE && !listener_is_inside(c->listener);
 
-    if (owner == 0 && c->client->username.len > 0 && !has_proved_name && !has_only_plain_owners(c))
+    if (owner == 0 && c->client->username.len > 0 && !has_proved_name)
         return OWNER_NOBODY;
     return owner;
 }

@@ -185,11 +185,10 @@ static void load(void)
 
 static void on_node_tick(struct broker *b)
 {
-    bool has_losses = message_loss_tick(b->state, &b->workers[0]->mailbox);
-
+    message_loss_tick(b->state, &b->workers[0]->mailbox);
     alarms.was_up = true;
     alarms.age_s++;
-    if (atomic_exchange(&alarms.must_save, false) || has_losses || (alarms.age_s >= RETRY_S && alarms.has_failed) ||
+    if (atomic_exchange(&alarms.must_save, false) || (alarms.age_s >= RETRY_S && alarms.has_failed) ||
         (alarms.age_s >= SAVE_S && alarms_version() != alarms.saved_version))
         save();
 }
@@ -264,7 +263,8 @@ void alarms_start(struct broker *b)
 void alarms_stop(struct broker *b)
 {
     (void)b;
-    if (message_loss_stop() || alarms.has_failed || atomic_load(&alarms.must_save) ||
+    message_loss_stop();
+    if (alarms.has_failed || atomic_load(&alarms.must_save) ||
         (alarms.was_up && alarms_version() != alarms.saved_version))
         save();
     alarms_fini();

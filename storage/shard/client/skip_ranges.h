@@ -6,7 +6,7 @@
  *
  *   t2 first8 last8        a topic shard and ordinals in it; last = SKIP_OPEN while the range is open
  *
- * Ranges do not overlap. Rows and commands have the list from LINK_FEATURE_0_8 on, and only if it is not empty.
+ * Ranges do not overlap. Rows and commands have the list from feature level 17 on, and only if it is not empty.
  *
  * Threads    any.
  */

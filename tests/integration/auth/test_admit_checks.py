@@ -11,6 +11,7 @@ from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok, refused, run
 from support.nodes.login import code, may_publish, metrics
 from support.nodes.ports import free_port
+from support.nodes.releases import KEEP_ROLLBACK
 from support.servers.authority import Authority
 
 SECURE = 'profile = secure\ndashboard.default_password = "first-Hour-1"\n'
@@ -164,7 +165,7 @@ def test_saving_deny_ends_the_loopback_exception(path):
         assert not may_publish(b, "other")
 
 
-@pytest.mark.parametrize("level", ["", "cluster.link.feature_level = 16"])
+@pytest.mark.parametrize("level", ["", KEEP_ROLLBACK], ids=["newest", "held"])
 def test_writing_back_keeps_the_loopback_exception(level):
     with Broker(SECURE + level) as b:
         api = Api(b).login(password="first-Hour-1")

@@ -12,7 +12,6 @@ from support.nodes import plant_access
 from support.nodes.broker import ROOT, Broker, certificates
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok
-from support.nodes.releases import LAST_LEVEL
 from support.servers.http_auth import HttpAuth
 from support.servers.tokens import AUTHENTICATOR, token
 
@@ -179,19 +178,24 @@ def test_who_may_end_the_connection_of_a_clean_session(tls):
                     assert first.expect_close()[-1].code == 0x8E if gets else first.is_open()
 
 
-@pytest.mark.parametrize("before", [f"cluster.link.feature_level = {LAST_LEVEL}\n",
-                                    f"cluster.link.feature_level = {LAST_LEVEL}, mqtt.session_owner = any\n"], ids=["plain", "unrecorded"])
-def test_sessions_of_the_previous_level_keep_their_owners(tls, before):
+def check_owners_of_older_rows(tls, before, program):
     """With `any`, a row has a user name and no owner, like those of 0.7.0."""
     owners = ("a user", "a user with a mountpoint", "anonymous", "anonymous with a name", "a deleted user")
     cases = [(number, (last, following, gets)) for number, (last, following, gets) in enumerate(CASES)
              if gets or last in owners and following not in ("anonymous with that name", "that user with a mountpoint")]
     b = plant(Broker(plant_conf(before)))
+    b.program = program
     with b:
         leave_sessions(b, tls, cases)
         delete_former_users(b)
         b.write_conf(b.conf_file.read_text().replace(before, ""))
-        check_next_clients(b.restart(), tls, cases)
+        b.stop()
+        b.program = None
+        check_next_clients(b.start(), tls, cases)
+
+
+def test_sessions_that_were_stored_without_owners_belong_to_their_users(tls):
+    check_owners_of_older_rows(tls, "mqtt.session_owner = any\n", None)
 
 
 def assert_others_are_refused(b, tls, client_id):

@@ -114,13 +114,12 @@ def add_user_and_rule(b):
     assert api.post("/authorization/sources/built_in_database/rules/all", {"rules": rules}).status == 204
 
 
-@pytest.mark.parametrize("level, most, error", [("", 10000, "more than 10000 rules"), ("cluster.link.feature_level = 16", 1000, "feature level 17")])
-def test_a_list_may_have_max_rules_unless_the_previous_release_would_ignore_it(level, most, error):
+def test_a_list_may_have_max_rules():
     def rules(count, prefix=""):
         return [{"permission": "deny", "action": "all", "topic": f"{prefix}{i}"} for i in range(count)]
 
-    path = "/authorization/sources/built_in_database/rules/"
-    with Broker(f"authorization {{ no_match = allow, sources = [{{ type = built_in_database, max_rules = 10000 }}] }}\n{level}") as b:
+    path, most, error = "/authorization/sources/built_in_database/rules/", 10000, "more than 10000 rules"
+    with Broker(f"authorization {{ no_match = allow, sources = [{{ type = built_in_database, max_rules = {most} }}] }}") as b:
         api = Api(b).login()
         assert api.post(path + "all", {"rules": rules(most)}).status == 204
         assert error in api.post(path + "all", {"rules": rules(most + 1)}).json["message"]

@@ -275,15 +275,6 @@ def test_a_stop_of_all_nodes_leaves_the_state_stopped_and_a_rolling_restart_does
             states.until(state, state="online")
 
 
-def test_the_topic_for_commands_is_an_ordinary_one_below_level_17(plc):
-    with Cluster(3, settings(plc) + "cluster.link.feature_level = 16") as nodes:
-        reader = login(nodes[1], "reader", f"{TOPIC}/#")
-        for name in ("guest", "scada", "guest"):
-            payload = command(name, "speed", 1)
-            login(nodes[0], name, username=name).publish(CMD, payload, 1)
-            assert reader.message().payload == payload
-
-
 def test_no_node_of_a_restored_cluster_repeats_a_command(plc, tmp_path):
     cluster = Cluster(3, settings(plc), timeout_scale=1)
     with cluster as nodes:

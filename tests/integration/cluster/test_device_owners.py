@@ -99,7 +99,7 @@ def test_devices_spread_and_a_planned_stop_hands_them_over():
         eventually(lambda: spread() == [3, 3])
         assert all(state == ONLINE for state in everything(watcher, other, "plant/d1/state"))
         assert "device_handed_over device=d1" in cluster.nodes[leaving].log_text()
-        assert not any(re.search("device_lease_expired|devices_refused", node.log_text()) for node in cluster.nodes)
+        assert not any("device_lease_expired" in node.log_text() for node in cluster.nodes)
         for unit in units:    # the other devices stay where they are
             assert len(plc.readers(unit)) == len(before[unit]) + (before[unit][-1] == leaving)
 
@@ -328,22 +328,3 @@ def test_three_gateways_with_a_nanomq_conf_form_a_cluster():
         nodes[old].kill9()
         assert watcher.until("plant/d1/speed", gap=True)["quality"] == "good"
         nodes[old - 1].kill9(), nodes[old - 2].kill9()
-
-
-@pytest.mark.slow
-def test_a_cluster_reads_devices_only_from_level_17_on():
-    level, refusal = "cluster.link.feature_level = 16", "a cluster reads devices from feature level 17 on"
-    with SharedPlc() as plc:
-        cluster = Cluster(3, f"{level}\n{USERS}", make=lambda number, conf: Node(conf + ("\n" + plc.device(0, 1) if number == 0 else "")))
-        with cluster as nodes:
-            assert refusal in nodes[0].log_text()
-            assert "invalid_setting/devices" in [alarm["name"] for alarm in Api(nodes[0]).login().get("/alarms").json["data"]]
-            answer = Api(nodes[1]).login().put("/configs", plc.device(1, 2), mode="merge")
-            assert answer.status == 400 and refusal in answer.text
-
-            for node in nodes:
-                assert not plc.seen
-                node.stop()
-                node.write_conf(node.conf_file.read_text().replace(level, ""))
-                cluster.start(node)
-            assert plc.reader(1) == 0

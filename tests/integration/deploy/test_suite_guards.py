@@ -30,7 +30,7 @@ def test_the_code_names_only_the_newest_feature_level():
     for file in (file for folder in ("auth", "bridge", "broker", "cluster", "conf/settings", "storage") for file in (ROOT / folder).rglob("*.[ch]")):
         text = file.read_text()
         names = re.findall(r"LINK_FEATURE\w*", text) + re.findall(r"node_state_all_know\([^,()]+,\s*(\d+|[A-Z_]{2}\w*)\)", text)
-        wrong += [f"{file.relative_to(ROOT)}: {name}" for name in names if name not in levels]
+        wrong += [f"{file.relative_to(ROOT)}: {name}" for name in names if name not in (*levels, "LINK_REPLICA_LEVEL")]
     assert wrong == []
 
 

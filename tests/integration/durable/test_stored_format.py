@@ -2,7 +2,7 @@
 import json
 
 import pytest
-from support.nodes.broker import SECURE, Broker
+from support.nodes.broker import Broker
 from support.nodes.ctl import ok, refused, run
 from support.nodes.releases import KEEP_ROLLBACK, LAST_FORMAT, LAST_LEVEL, THIS_FORMAT, THIS_LEVEL, check_store_is_refused_unchanged, refusal, store_format
 
@@ -14,23 +14,6 @@ def formats(b, folder):
     ok(b, "data", "export", str(folder / "export.jsonl"))
     return (store_format(b), int((folder / "backup" / "manifest").read_text().split()[1]),
             json.loads((folder / "export.jsonl").read_text().splitlines()[0])["format"])
-
-
-def test_check_names_loopback_listeners_with_logins_until_the_upgrade_is_finished():
-    def named():
-        lines = run("check", "-c", b.conf_file, "--data", b.data_dir).stdout.splitlines()
-        return [word for line in lines if "needs an access rule" in line for word in line.split() if word.startswith("listeners.")]
-
-    proxied = 'listeners.tcp.proxied { bind = "127.0.0.1:0", authentication = [{ mechanism = password_based, backend = built_in_database }] }\n'
-    optional = "listeners.ssl.default { enable_authn = false, ssl_options { verify = verify_peer, fail_if_no_peer_cert = false } }\n"
-    with Broker(SECURE + proxied + optional + KEEP_ROLLBACK, listeners=("tcp", "ssl", "wss")) as b:
-        held = b.conf_file.read_text()
-        assert sorted(named()) == ["listeners.ssl.default:", "listeners.tcp.proxied:"]
-        b.write_conf(held + "\nauthorization.no_match = deny")
-        assert named() == []
-        b.write_conf(held.replace(KEEP_ROLLBACK, ""))
-        b.restart()
-        assert named() == []
 
 
 @pytest.mark.slow

@@ -10,6 +10,7 @@ from support.nodes.edge import Edge, mqtt
 from support.nodes.federation_peers import send_all
 from support.nodes.fleet import GATEWAY, Fleet, join
 from support.nodes.ports import free_port
+from support.nodes.releases import KEEP_ROLLBACK
 from support.servers.gate import Gate
 from support.waiting import eventually
 
@@ -263,7 +264,7 @@ def test_a_bundle_brings_rules_access_rules_devices_and_a_setting_that_needs_a_r
 def test_the_old_program_can_read_what_an_update_has_acknowledged_in_its_trial():
     """A limit on the feature level stands for the old release. The update has no limit, and cannot reach the cloud."""
     with Fleet() as fleet:
-        edge = fleet.gateway("basel", "federation.gateway.updates = install\nmainspring.cluster.link.feature_level = 16\n")
+        edge = fleet.gateway("basel", "federation.gateway.updates = install\nmainspring." + KEEP_ROLLBACK)
         old, new = edge.conf_file.read_text(), edge.folder / "new.conf"
         new.write_text(GATEWAY + server_at(free_port()))
         program = f'#!/bin/sh\ncase "$*" in *start*) cp {new} {edge.conf_file};; esac\nexec {binary()} "$@"\n'

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from support.mqtt.mqtt_raw import DISCONNECT, Client
-from support.nodes.broker import Broker, binary, certificates
+from support.nodes.broker import binary, certificates
 from support.nodes.ctl import ok
 from support.nodes.edge import LOOPBACK, Edge, edge_command, mqtt
 from support.nodes.fleet import Fleet, join
@@ -114,15 +114,6 @@ def test_join_does_not_lock_out_a_running_plant_and_a_bundle_does_not_open_it():
         for version, setting in enumerate(("edge.allow_anonymous = true", "listeners.tcp.default.enable_authn = false"), 1):
             rollout = fleet.send(setting, "--all", "--version", version)
             assert "--opens authentication" in fleet.await_stage(rollout, "basel", "refused")["reason"]
-
-
-def test_check_fails_for_a_gateway_of_an_earlier_release_that_has_no_file():
-    with Broker("cluster.link.feature_level = 16") as earlier:
-        earlier.stop()
-        checked = edge_command("check", "--data", earlier.data_dir)
-        assert checked.returncode == 1 and f"`{LINE}` into /etc/nanomq.conf" in checked.stdout
-        assert edge_command("check", "--data", earlier.data_dir, "--url", "nmq-tcp://0.0.0.0:1883").returncode == 0
-        assert edge_command("check", "--data", earlier.folder / "new").returncode == 0
 
 
 @pytest.mark.parametrize("text, installed_check, stops", [

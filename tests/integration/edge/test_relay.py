@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from support.nodes.completeness import ACTION, Clock, Cloud, await_backlog_at
+from support.nodes.completeness import ACTION, Clock, Cloud
 from support.nodes.ctl import ok, refused
 from support.nodes.data_path import rule
 from support.nodes.federation_peers import HELLO, HandmadeSite, Site, accepting, await_log, client, frame, hello, number, retained
@@ -323,24 +323,6 @@ def test_a_retained_topic_that_both_ends_change_in_an_outage_ends_with_the_gatew
         dmz.connect()
         plant.await_arrival(A)
         eventually(lambda: [retained(broker, topic) for broker in (plant.broker, dmz.broker, gateway.broker)] == [{topic: b"manual"}] * 3)
-
-
-def test_what_a_gateway_sent_before_the_cloud_was_upgraded_stays_with_the_relay(tmp_path):
-    level = "cluster.link.feature_level = 16\n"
-    conf = level + 'federation.repair.topic_filter = "plant/#"\n' + rule("r", 'SELECT 1 div payload.n AS checked FROM "plant/#"', ACTION)
-    with Plant(tmp_path, conf) as plant:
-        dmz, gateway = plant.add("dmz"), plant.add(A)
-        failed_ms = plant.now_ms()
-        plant.publish(A, {"n": 0})
-        await_backlog_at(dmz.broker, "a")
-        assert reasons(plant.settle("dmz")) == [["rule_failed"]] and plant.listed() == ["dmz"]
-        plant.restart(level, "")
-        gateway.gate.target = dmz.broker.port("ssl:sites")
-        assert plant.api.post("/cluster/feature_level/raise", {}).status < 300
-        from_ms = plant.settle(A)["complete_from_ms"]
-        repair = plant.api.post(f"/federation/sites/{A}/repairs", {"action": ACTION, "from": "earliest"}).json
-        eventually(lambda: plant.api.get(f"/stream_replays/{repair['id']}").json["status"] == "done", pause=0.3)
-        assert failed_ms < from_ms == plant.settle(A)["complete_from_ms"]
 
 
 def test_a_malformed_description_of_a_site_ends_the_link(tmp_path):

@@ -102,11 +102,10 @@ def test_the_commands_for_files_of_the_node_answer_as_recorded():
         assert_transcript(node, "ctl_files.txt")
 
 
-@pytest.mark.parametrize("level, old_node", [(17, None), (16, None), pytest.param(16, 0, marks=pytest.mark.slow),
-                                             pytest.param(16, 1, marks=pytest.mark.slow)])
-def test_the_commands_that_cover_a_cluster_answer_as_recorded(level, old_node):
+@pytest.mark.parametrize("old_node", [None, pytest.param(0, marks=pytest.mark.slow), pytest.param(1, marks=pytest.mark.slow)])
+def test_the_commands_that_cover_a_cluster_answer_as_recorded(old_node):
     """Also during a rolling upgrade, in which either node may be of the last release."""
-    cluster = Cluster(2, SETTINGS + (f"cluster.link.feature_level = {level}\n" if old_node is None else ""))
+    cluster = Cluster(2, SETTINGS)
     if old_node is not None:
         cluster.nodes[old_node].program = previous_program()
     with cluster as (one, two), plant(two):

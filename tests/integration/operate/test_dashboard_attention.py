@@ -51,21 +51,17 @@ def test_a_slow_read_fails_only_if_the_node_answers_nothing(tmp_path, is_alive, 
         process.exit(0);""") == result
 
 
-@pytest.mark.parametrize("me, sent, sentence", [({}, [], "The consequences cannot be shown until the upgrade is finished."),
-                                                ({"feature_level": 16}, [], "The consequences cannot be shown until the upgrade is finished."),
-                                                ({"feature_level": 17}, ["DELETE /api/v5/rules/r?dry_run=true"], "It is gone.")])
-def test_no_dry_run_is_sent_while_a_node_that_would_execute_it_can_answer(tmp_path, me, sent, sentence):
-    """The user's scopes do not include /cluster. A node of 0.7.0 names no level."""
-    assert run_script(tmp_path, f"const me = {json.dumps(me)};" + """
+def test_the_consequences_of_a_request_come_from_its_dry_run(tmp_path):
+    assert run_script(tmp_path, """
         const { consequencesOf, learn } = await import("./api.js");
         const sent = [];
         sessionStorage.setItem = () => {};
         globalThis.fetch = async (path, { method }) => {
             if (method !== "GET") sent.push(`${method} ${path}`);
-            return Response.json(path.endsWith("/whoami") ? { ...me, routes: ["DELETE /rules/{id}"] } : { consequences: ["It is gone."] });
+            return Response.json(path.endsWith("/whoami") ? { routes: ["DELETE /rules/{id}"] } : { consequences: ["It is gone."] });
         };
         await learn();
-        console.log(JSON.stringify([await consequencesOf("DELETE", "/rules/r"), sent]));""") == [[sentence], sent]
+        console.log(JSON.stringify([await consequencesOf("DELETE", "/rules/r"), sent]));""") == [["It is gone."], ["DELETE /api/v5/rules/r?dry_run=true"]]
 
 
 def test_a_lost_quorum_comes_first_and_heads_the_stopped_nodes(tmp_path):

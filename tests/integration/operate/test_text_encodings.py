@@ -71,7 +71,7 @@ def test_check_names_a_stored_secret_in_utf_16_or_says_that_it_cannot_look(tmp_p
         assert f"the settings stored in {b.data_dir} are not checked" in result.stdout
 
 
-def test_the_check_of_the_chart_names_a_stored_secret_in_utf_16_and_no_other_stored_fault(tmp_path):
+def test_the_check_of_the_chart_ignores_a_fault_in_the_stored_settings(tmp_path):
     for folder in "etc", "run", "data/configs":
         (tmp_path / folder).mkdir(parents=True)
     (tmp_path / "etc/emqx.conf").write_text("profile = legacy\n")
@@ -85,14 +85,13 @@ def test_the_check_of_the_chart_names_a_stored_secret_in_utf_16_and_no_other_sto
     def passes(revision):
         result = subprocess.run(["sh", "-c", script, "check.sh", revision, "bundle"], capture_output=True, text=True, timeout=60)
         assert result.returncode == 0, result
-        return "failed_the_check" not in (tmp_path / "run/emqx.conf").read_text(), result.stdout
+        return "failed_the_check" not in (tmp_path / "run/emqx.conf").read_text()
 
-    assert passes("1")[0]
-    saved(tmp_path, "", ("s" * 40).encode("utf-16"))
-    has_passed, output = passes("2")
-    assert not has_passed and f"{tmp_path}/saved: line 1 is not UTF-8" in output
+    assert passes("1")
     (tmp_path / "saved").unlink()
-    assert passes("2")[0]
+    assert passes("2")
+    (tmp_path / "etc/emqx.conf").write_text("mqtt.max_inflight = lots\n")
+    assert not passes("3")
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "cp1252"])

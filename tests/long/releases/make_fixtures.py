@@ -1,6 +1,6 @@
 """Writes RELEASE.tar.xz beside this script, with the program of that release.
 
-    PYTHONPATH=tests MAINSPRING_BIN=build/dev/mainspring python3 tests/long/releases/make_fixtures.py 0.7.0 PATH/TO/0.7.0/mainspring
+    PYTHONPATH=tests MAINSPRING_BIN=build/dev/mainspring python3 tests/long/releases/make_fixtures.py 0.8.0 PATH/TO/0.8.0/mainspring
 
     killed/  stopped/                  the data folder of a single broker; support/nodes/release_data.py has the content
     backup/  export/                   the same data
@@ -8,7 +8,7 @@
     gateway/                           killed with a backlog for its cloud; from 0.2.0 on
 
 A fixture stands for data that users have, so it is never written again. The clocks are set to February 2025, so every stored deadline has passed
-whenever the tests run. The commits of 0.1.0 to 0.7.0 are 07cd3ae, 91ce81cb, 1d7a23db, 241ed4f4, 15bc5700, a9922db1 and cc445aa4.
+whenever the tests run. The commits of 0.1.0 to 0.8.0 are 07cd3ae, 91ce81cb, 1d7a23db, 241ed4f4, 15bc5700, a9922db1, cc445aa4 and 2ccc243a5.
 """
 import shutil
 import struct

@@ -41,9 +41,9 @@ class Clock:
 class Cloud(ExitStack):
     """The sites are connected. `skip()` moves the clocks of all brokers."""
 
-    def __init__(self, folder, conf, sites="a", program=None, root="plant"):
+    def __init__(self, folder, conf, sites="a", program=None, root="plant", site_program=None):
         super().__init__()
-        self.root = root
+        self.root, self.site_program = root, site_program
         self.server, self.authority, self.names, self.ahead_s = HttpServer(), Authority(folder, "sites"), sites, 0
         self.broker = Broker(f'{SECURE}{accepting(self.authority)}durable.shards = 2\nconnectors.http.c.url = "{self.server.url}"\n'
                              f"actions.http.lake.connector = c\n{conf}")
@@ -54,8 +54,11 @@ class Cloud(ExitStack):
             self.server.start()
             stack.callback(self.server.stop)
             self.api = Api(stack.enter_context(self.broker)).login(password=PASSWORD)
-            self.sites = {name: stack.enter_context(Site(self.authority, name, self.broker, f'up = [{{ topic = "{self.root}/{name}/#" }}], heartbeat = 1s', SECURE))
+            self.sites = {name: Site(self.authority, name, self.broker, f'up = [{{ topic = "{self.root}/{name}/#" }}], heartbeat = 1s', SECURE)
                           for name in self.names}
+            for site in self.sites.values():
+                site.broker.program = self.site_program
+                stack.enter_context(site)
             for site in self.sites.values():
                 site.connect()
             self.push(stack.pop_all())

@@ -133,7 +133,7 @@ def rules(filters):
     return number(len(body), 4) + body
 
 
-def hello(incarnation, sends=(), wants=(), broker_id=0xED6E, release=b"0.7.0"):
+def hello(incarnation, sends=(), wants=(), broker_id=0xED6E, release=b"0.8.0"):
     return frame(HELLO, struct.pack("<BQQQI", 1, broker_id, incarnation, 0, 600000) + number(1000, 6) + bytes(3 * 14) + bytes([len(release)]) +
                  release + rules(sends) + rules(wants))
 

@@ -21,6 +21,7 @@ USERS = "/authentication/password_based:built_in_database/users"
 def configuration(target_url):
     return f"""
         durable.shards = 2
+        mqtt.session_owner = username    # the sessions have owners in the fixtures from 0.8.0 on
         durable_sessions.message_retention_period = infinity
         connectors.http.target.url = "{target_url}"
         actions.http.queued {{ connector = target, resource_opts {{ request_ttl = infinity, inflight_window = 1 }} }}

@@ -1,6 +1,6 @@
 """The program of the last release, the stored data of all releases, and the format of a store.
 
-$MAINSPRING_RELEASES is a folder with the program mainspring-COMMIT, which `./dev test-long` builds.
+$MAINSPRING_RELEASES is a folder with the programs mainspring-COMMIT, which `./dev test-long` builds.
 """
 import hashlib
 import os
@@ -12,9 +12,10 @@ from support.nodes.broker import ROOT
 from support.nodes.ctl import ctl
 from support.waiting import eventually
 
-LAST_RELEASE, LAST_COMMIT, LAST_LEVEL, LAST_FORMAT = "0.7.0", "cc445aa4", 16, 6
-THIS_FORMAT = 7
-THIS_LEVEL = 17
+LAST_RELEASE, LAST_COMMIT, LAST_LEVEL, LAST_FORMAT = "0.8.0", "2ccc243a5", 17, 7
+THIS_FORMAT = 8
+THIS_LEVEL = 18
+OLD_WRITER_COMMIT = "cc445aa4"    # 0.7.0, the last release that can write the forms of levels 10 to 15
 KEEP_ROLLBACK = f"cluster.link.feature_level = {LAST_LEVEL}\n"
 LEVEL_VARIABLE = "MAINSPRING_CLUSTER__LINK__FEATURE_LEVEL"
 FIXTURES = ROOT / "tests/long/releases"
@@ -24,9 +25,20 @@ def previous_program():
     return (Path(os.environ["MAINSPRING_RELEASES"]) / f"mainspring-{LAST_COMMIT}").resolve()
 
 
+def old_writer():
+    """It makes old data for the tests of readers, and cannot run beside this build."""
+    return previous_program().with_name(f"mainspring-{OLD_WRITER_COMMIT}")
+
+
 def use_last_release(node, level=0):
-    """From the next start on. At a lower level, that program stores the forms of an earlier release."""
+    """From the next start on. It can be held one level below its own."""
     node.program, node.env[LEVEL_VARIABLE] = previous_program(), str(level)
+    return node
+
+
+def use_old_writer(node, level=0):
+    """From the next start on. At a lower level, that program stores the forms of an earlier release."""
+    node.program, node.env[LEVEL_VARIABLE] = old_writer(), str(level)
     return node
 
 

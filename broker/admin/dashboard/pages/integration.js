@@ -19,7 +19,6 @@ const NOT_SETTINGS = ["type", "name", "status", "status_reason", "error", "node_
 // A connection string stands for the hub's name, the identity and its key.
 const IOT_HUB_FIRST = ["name", "connection_string", "tier"];
 const COMMON_TYPES = ["http", "mqtt", "kafka_producer", "pgsql", "mysql", "influxdb", "azure_event_hub_producer", "azure_iot_hub", "azure_data_lake"];
-const OLDER_REPORT = { checked: "The node that answered is older, and cannot say what it has checked." };
 const EVERY_MS = 2000;
 const DEAD_LETTERS_SHOWN = 100;
 const DRAIN_POLL_MS = 1000;
@@ -62,7 +61,7 @@ export function partForm(kind, type, typeSchema, connectors, { existing, created
         configKey: existing && `${kind}.${type}.${existing.name}`,
         manual: placeOfConnector(type),
         saveText: existing ? "Save" : "Create",
-        test: (settings) => api("POST", `/${kind}_probe?report=true`, { name: existing?.name, ...settings, type }).then((report) => report || OLDER_REPORT),
+        test: (settings) => api("POST", `/${kind}_probe?report=true`, { name: existing?.name, ...settings, type }),
         reload: existing && (async () => without(await get(at(kind, idOf(existing))), NOT_SETTINGS)),
         save: (settings) => existing ? api("PUT", at(kind, idOf(existing)), settings) : api("POST", `/${kind}`, { ...settings, type }),
         done: created,

@@ -71,7 +71,7 @@ static void note_member(struct shared_group *g, uint64_t from, const struct grou
         m = mem_zalloc(sizeof(*m));
         m->site = from;
         m->number = word->member;
-        m->member.client_hash = word->fid ? word->fid : from ^ word->member;
+        m->member.client_hash = word->fid;
         shared_far_add(g, m);
     }
     m->is_here = word->flag;

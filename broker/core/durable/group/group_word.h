@@ -40,7 +40,7 @@ struct group_word {
     uint16_t shard;       /* of the message */
     uint64_t group;       /* shared_group.log_name */
     uint64_t member;      /* shared_member.id there */
-    uint64_t fid;         /* MEMBER: shared_member.client_hash; 0 from a node of level 16 */
+    uint64_t fid;         /* MEMBER: shared_member.client_hash */
     uint64_t n;           /* ASK and its answers: the question's number, or 0 */
     uint64_t assigned;    /* group_entry.assigned; ASK: the term in which the desk's node leads the group's shard;
                            * MEMBER: shared_member.publishers, so that a new desk keeps the picks of a sticky group */

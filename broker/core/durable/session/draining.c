@@ -11,8 +11,6 @@
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 #include "storage/shard/client/skip_ranges.h"
 
 enum { CLOSED_RANGES_MAX = 1024 }; /* beyond them, the client also gets what was published while it had unsubscribed */
@@ -64,8 +62,7 @@ bool draining_applies(struct session *s, const struct topic_filter *f)
         return false;
     for (const struct durable_cursor *c = sub->cursors; c < sub->cursors + sub->cursor_count; c++)
         may_wait |= (sub->wants & WANTS_QOS12) || c->awaits_head || c->base < c->head;
-    return may_wait && !durable_is_subscribing(s->durable, f->filter) &&
-           node_state_all_know(s->worker->broker->state, LINK_FEATURE_0_8);
+    return may_wait && !durable_is_subscribing(s->durable, f->filter);
 }
 
 /* ---- the end ---- */

@@ -15,8 +15,6 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
-#include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 
 /* ---- in memory; on the worker ---- */
 
@@ -95,7 +93,7 @@ struct session_copy *session_copy_new(struct session *s)
     c->expiry_s = s->expiry_s;
     c->away_ms = s->connection ? 0 : s->worker->now_ms - s->detached_ms;
     c->owner = registry_session_owner(s->entry);
-    if (c->owner == 0 && c->username.len > 0 && node_state_all_know(s->worker->broker->state, LINK_FEATURE_0_8))
+    if (c->owner == 0 && c->username.len > 0)
         c->owner = OWNER_NOBODY;
     c->unreleased = s->receipts ? s->receipts->count : 0;
     copy_will(c, s);

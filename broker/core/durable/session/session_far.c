@@ -98,7 +98,7 @@ static void tell_owner(struct durable *d, enum link_kind kind, struct view clien
 void session_far_taken(struct durable *d, struct view client_id, const struct session_row *before)
 {
     if (cluster_leads(d->cluster, placement_client(&d->placement, client_id)) &&
-        node_state_all_know(d->broker->state, LINK_FEATURE_OLDEST)) /* else this node is still starting */
+        node_state_all_know(d->broker->state, LINK_REPLICA_LEVEL)) /* else no node serves clients yet */
         tell_owner(d, LINK_SESSION_TAKEN, client_id, before);
 }
 

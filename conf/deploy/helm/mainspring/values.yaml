@@ -23,7 +23,7 @@ config: {}
 # Runs `mainspring check` before an upgrade, and in each pod of a new revision. An error stops the upgrade.
 checkConfig: true
 # Finishes an upgrade: the cluster rises to this feature level once all pods support it. Earlier images then refuse the volumes.
-# 0: an upgraded cluster keeps its level, and `helm rollback` stays possible.
+# 0: an upgraded cluster runs at the level of the previous release, and `helm rollback` to that release stays possible.
 featureLevel: 0
 extraEnv: []
 extraEnvFrom: []

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/file.h"
 #include "broker/loss/loss_alarm.h"
 #include "broker/loss/message_loss.h"
 #include "tests/unit/storage/fixture.h"
@@ -27,7 +28,6 @@ static void crash_and_start(void)
     alarms_fini();
     loss_alarm_restore(LOSS_CRITICAL, &(struct loss_list){ .count = 0 }, 0);
     loss_journal_open(folder);
-    loss_journal_allow_rollback(false);
 }
 
 static int setup(void **state)
@@ -57,11 +57,11 @@ static void test_a_line_that_is_appended_during_a_rewrite_stays(UNUSED void **st
     show_loss("first", 3);
     activated_us = loss_alarm_activated_us(LOSS_CRITICAL);
     loss_journal_append(LOSS_CRITICAL, &late, VIEW(""));
-    assert_false(loss_journal_save(1, false));
+    loss_journal_save(1, false);
     crash_and_start();
     assert_int_equal(loss_journal_length(), 1);
     assert_int_equal(loss_alarm_activated_us(LOSS_CRITICAL), activated_us);
-    (void)message_loss_stop();
+    message_loss_stop();
     assert_int_equal(shown()->count, 2);
     assert_int_equal(shown()->listed[0].count, 3);
     assert_string_equal(shown()->listed[1].receiver, "la\"te");
@@ -73,27 +73,40 @@ static void test_alarms_json_is_read_only_until_the_journal_has_lists(UNUSED voi
 
     assert_false(adopt(ABSENT_LOSS_ALARM, "{\"sessions\":1}"));
     assert_true(adopt(MESSAGE_LOSS_ALARM, old));
-    (void)loss_journal_save(0, false);
+    loss_journal_save(0, false);
     crash_and_start();
     assert_int_equal(shown()->listed[0].count, 2);
 
     assert_true(alarm_deactivate(MESSAGE_LOSS_ALARM));
-    (void)loss_journal_save(0, false);
+    loss_journal_save(0, false);
     crash_and_start();
     assert_true(adopt(MESSAGE_LOSS_ALARM, old));
     assert_int_equal(shown()->count, 0);
     assert_int_equal(shown()->version_ms, 9);
 }
 
+static void test_the_journal_of_an_older_level_is_read_once(UNUSED void **state)
+{
+    show_loss("a", 5);
+    loss_journal_save(0, false);
+    assert_int_equal(rename(file_join(folder, "losses.jsonl").text, file_join(folder, "unsaved_losses.jsonl").text), 0);
+    crash_and_start();
+    assert_int_equal(shown()->listed[0].count, 5);
+    loss_journal_save(0, false);
+    assert_false(file_exists(in_folder("unsaved_losses.jsonl")));
+    crash_and_start();
+    assert_int_equal(shown()->listed[0].count, 5);
+}
+
 static void test_a_failed_rewrite_is_repeated(UNUSED void **state)
 {
     assert_int_equal(mkdir(in_folder("losses.jsonl.new"), 0700), 0);
     show_loss("a", 5);
-    (void)loss_journal_save(0, false);
+    loss_journal_save(0, false);
     assert_true(logged("alarms_not_saved"));
     assert_int_equal(rmdir(in_folder("losses.jsonl.new")), 0);
     for (unsigned second = 0; second < 60; second++)
-        (void)loss_journal_save(0, false);
+        loss_journal_save(0, false);
     crash_and_start();
     assert_int_equal(shown()->listed[0].count, 5);
 }
@@ -105,6 +118,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         CASE(test_a_line_that_is_appended_during_a_rewrite_stays),
         CASE(test_alarms_json_is_read_only_until_the_journal_has_lists),
+        CASE(test_the_journal_of_an_older_level_is_read_once),
         CASE(test_a_failed_rewrite_is_repeated),
     };
 

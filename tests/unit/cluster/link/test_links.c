@@ -90,7 +90,7 @@ static void test_a_peer_learns_a_level_before_the_messages_of_that_level(void **
     introduce(2, 3);
     for (unsigned i = 1; i <= 3; i++)
         wait_for(&nodes[i], &nodes[i].up, 2);
-    links_set_level(nodes[1].links, LINK_FEATURE_OLDEST - 1);    /* before a migration */
+    links_set_level(nodes[1].links, LINK_REPLICA_LEVEL - 1);    /* before a migration */
     send_number(1, 2, 0);
     wait_for(&nodes[2], &nodes[2].messages, 1);
     assert_int_equal(now(&nodes[2], &nodes[2].level), 0);
@@ -282,7 +282,9 @@ static void test_strangers_are_refused(void **state)
     two = plain_config(2);
     two.feature_oldest = 2;
     two.feature = 3;
-    assert_string_equal(refusal(&two), "the dialled node is too old for the other: upgrade it");
+    assert_string_equal(
+        refusal(&two),
+        "the dialled node is too old for the other: upgrade it, or remove its cluster.link.feature_level");
     two = plain_config(1);
     two.incarnation = 5;
     assert_non_null(strstr(refusal(&two), "is a copy of the other"));

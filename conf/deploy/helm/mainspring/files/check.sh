@@ -23,11 +23,9 @@ fi
 [ "$1" != "$(cat $kept.revision 2>/dev/null)" ] || exit 0
 
 # The empty data folder leaves out the settings that were made through the API, which can be repaired only while the nodes run.
-# Of those, only files that are not UTF-8 count: release 0.7.0 read them, and such a secret can stop the start.
 mkdir -p /tmp/check
 echo "checking the chart's settings alone, without those of the API and ctl, such as admitted clients"
-check() { mainspring check -c /etc/mainspring/mainspring.conf --data "$1"; }
-if check /tmp/check && ! check /opt/emqx/data 2>&1 | grep 'save the file as UTF-8'; then
+if mainspring check -c /etc/mainspring/mainspring.conf --data /tmp/check; then
     { cat $new >$kept.part && mv $kept.part $kept.conf && echo "$1" >$kept.revision; } || echo "the settings could not be kept"
     exit 0
 fi
