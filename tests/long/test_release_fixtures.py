@@ -4,7 +4,9 @@ import socket
 
 import pytest
 from support.mqtt.durable_steps import numbered, send
+from support.mqtt.mqtt_raw import Client
 from support.nodes import release_data
+from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.ctl import ctl, ok, run
 from support.nodes.federation_peers import accepting, client, until
@@ -68,6 +70,19 @@ def test_an_export_is_imported(release, target, tmp_path):
     with release_data.single(target.url) as b:
         ok(b, "data", "import", str(tmp_path / "export.jsonl"))
         release_data.check_what_every_copy_has(b)
+
+
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.8.0"):])
+def test_an_export_has_the_pending_will_of_a_session_with_an_owner(release, target, tmp_path):
+    unpack(release, "export", tmp_path)
+    with release_data.single(target.url) as b:
+        assert "pending wills: 1" in ok(b, "data", "import", str(tmp_path / "export.jsonl"))
+        eventually(lambda: Api(b).login().post(release_data.USERS, {"user_id": "other", "password": "secret-456"}).status == 201)
+        with Client(b.port()) as c:
+            assert c.connect("device", clean=False, username="other", password="secret-456").code == 0x87
+        b.advance_clock(3600)
+        with release_data.session(b, "watcher", present=True) as c:
+            assert sorted(c.message().payload for _ in range(2)) == [b"delayed", b"will"]
 
 
 @pytest.mark.parametrize("release", [release for release in RELEASES if release != "0.1.0"])

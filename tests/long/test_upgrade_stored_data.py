@@ -3,7 +3,7 @@ import struct
 import subprocess
 
 import pytest
-from integration.auth.test_session_owner import check_owners_of_older_rows, client_contexts  # noqa: F401 (the fixture tls)
+from integration.auth.test_session_owner import check_owners_of_older_rows, client_contexts
 from support.faults.crash import shim
 from support.nodes import release_data
 from support.nodes.action_queues import Deliveries, action_settings, await_replication, send
@@ -168,5 +168,5 @@ def test_a_queue_of_the_last_release_keeps_its_jobs_unless_a_retention_was_asked
 
 
 @pytest.mark.parametrize("more", ["", ", mqtt.session_owner = any"], ids=["plain", "unrecorded"])
-def test_sessions_of_level_16_keep_their_owners(tls, more):
-    check_owners_of_older_rows(tls, f"cluster.link.feature_level = 16{more}\n", previous_program())
+def test_sessions_of_level_16_keep_their_owners(tmp_path, more):
+    check_owners_of_older_rows(client_contexts(tmp_path), f"cluster.link.feature_level = 16{more}\n", previous_program())

@@ -21,9 +21,13 @@ SECURE = MUTUAL + "profile = secure\nauthorization.no_match = allow\n"
 
 
 @pytest.fixture(name="tls", scope="module")
-def client_contexts(tmp_path_factory):
+def shared_contexts(tmp_path_factory):
+    return client_contexts(tmp_path_factory.mktemp("owners"))
+
+
+def client_contexts(folder):
     """By name. "renewed" has another key and the subject of "plc1"."""
-    folder, ca, contexts = tmp_path_factory.mktemp("owners"), certificates().ca, {None: None}
+    ca, contexts = certificates().ca, {None: None}
     for name, subject in (("plc1", "plc1"), ("renewed", "plc1"), ("plc2", "plc2")):
         key, cert = folder / f"{name}.key", folder / f"{name}.pem"
         subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
