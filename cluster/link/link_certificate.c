@@ -69,3 +69,46 @@ enum link_certificate_fit link_certificate_fit(const char *cacertfile, const cha
     ERR_clear_error();
     return fit;
 }
+
+static bool is_or_has_issued(X509 *ca, X509 *other)
+{
+    EVP_PKEY *key = X509_get0_pubkey(ca);
+
+    return key && (EVP_PKEY_eq(key, X509_get0_pubkey(other)) == 1 ||
+                   (X509_check_issued(ca, other) == X509_V_OK && X509_verify(other, key) == 1));
+}
+
+bool link_certificate_trusts_ca(const char *cacertfile, const char *other)
+{
+    STACK_OF(X509) *trusted = pem_load_certificates(cacertfile), *others = pem_load_certificates(other);
+    bool            is_trusted = false;
+
+    for (int i = 0; i < sk_X509_num(trusted); i++) {
+        for (int k = 0; !is_trusted && k < sk_X509_num(others); k++)
+            is_trusted = is_or_has_issued(sk_X509_value(trusted, i), sk_X509_value(others, k));
+    }
+    pem_free_certificates(trusted);
+    pem_free_certificates(others);
+    ERR_clear_error();
+    return is_trusted;
+}
+
+void link_certificate_dns_names(const char *certfile, struct buffer *out)
+{
+    STACK_OF(X509) *chain = pem_load_certificates(certfile);
+    GENERAL_NAMES  *names = nullptr;
+
+    (void)pem_sort_chain(chain, nullptr);
+    if (chain)
+        names = X509_get_ext_d2i(sk_X509_value(chain, 0), NID_subject_alt_name, nullptr, nullptr);
+    for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
+        const GENERAL_NAME *name = sk_GENERAL_NAME_value(names, i);
+
+        if (name->type == GEN_DNS)
+            buffer_printf(out, "%s%.*s", buffer_len(out) ? "," : "", ASN1_STRING_length(name->d.dNSName),
+                          (const char *)ASN1_STRING_get0_data(name->d.dNSName));
+    }
+    GENERAL_NAMES_free(names);
+    pem_free_certificates(chain);
+    ERR_clear_error();
+}

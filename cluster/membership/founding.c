@@ -412,6 +412,8 @@ void founding_step(struct membership *m)
     unsigned     expected;
     struct crowd c = { .membership = m };
 
+    if (atomic_load_explicit(&m->refuses_bootstrap, memory_order_relaxed))
+        return;
     if (!m->began_ms)
         m->began_ms = clock_monotonic_ms();
     m->suspects = false;
@@ -435,8 +437,10 @@ void founding_step(struct membership *m)
         m->suspects = suspects_cluster(m, &c, expected);
         if (m->suspects)
             ask_nobody(m);
-        else
+        else if (link_setup_allows_bootstrap(m->config.conf))
             ask(m, &c, expected);
+        else
+            atomic_store_explicit(&m->refuses_bootstrap, true, memory_order_release);
     } else {
         ask_nobody(m);
     }

@@ -1,14 +1,28 @@
 /* link_setup.c - from cluster.link.* and node.cookie to running links. */
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "broker/lib/base/file.h"
+#include "broker/lib/base/key_pair.h"
 #include "broker/lib/base/log.h"
 #include "cluster/link/link_certificate.h"
 #include "cluster/link/link_tls.h"
 #include "cluster/membership/discovery.h"
 #include "cluster/membership/link_check.h"
 #include "cluster/membership/membership_parts.h"
+#include "conf/settings/features/bundles.h"
+
+#define LISTENER_CA   "${EMQX_ETC_DIR}/certs/cacert.pem"
+#define LISTENER_CERT "${EMQX_ETC_DIR}/certs/cert.pem"
+#define LISTENER_KEY  "${EMQX_ETC_DIR}/certs/key.pem"
+/* An empty file in the store: its node has started with the cookie, so it does not rely on the listeners' files. */
+#define COOKIE_MARK "uses-cookie"
+#define SHARED_CA_ADVICE                                                                                        \
+    "give the nodes a CA of their own, or write `cluster.link.ssl_options.peer_name = NAME`, with a DNS name " \
+    "that every node's certificate has and no client's"
+
+constexpr size_t COOKIE_MIN_LENGTH = 16;
 
 uint16_t link_setup_feature(const struct conf *conf)
 {
@@ -17,9 +31,16 @@ uint16_t link_setup_feature(const struct conf *conf)
     return level ? level : LINK_FEATURE;
 }
 
-static bool is_unset(const char *setting, const char *default_path)
+static bool names_files(const struct conf *conf)
 {
-    return !*setting || strcmp(setting, default_path) == 0;
+    const struct conf_cluster_ssl *ssl = &conf->cluster.link.ssl_options;
+
+    return *ssl->cacertfile || *ssl->certfile || *ssl->keyfile;
+}
+
+static bool uses_cookie(const struct conf *conf)
+{
+    return conf->cluster.link.ssl_options.enable && !names_files(conf);
 }
 
 /* The text of one of EMQX's keys that have no row here, or "". */
@@ -83,48 +104,161 @@ static void put_own_names(const struct conf *conf, struct buffer *names)
     }
 }
 
-static void warn_of_shared_ca(const struct conf *conf, const char *cacertfile)
-{
-    for (size_t i = 0; i < conf->listeners_count; i++) {
-        const struct conf_listener *l = &conf->listeners[i];
-        char                       *path = conf_expand_path(conf, l->ssl_options.cacertfile);
+/* ---- a CA that also signs clients' certificates ---- */
 
-        if (l->enable && l->ssl_options.verify == CONF_VERIFY_PEER && strcmp(path, cacertfile) == 0)
-            log_warn(NULL,
-                     "cluster_ca_is_shared listener=%s:%s hint=\"a client certificate of this CA is trusted as a node: "
-                     "give cluster.link.ssl_options a CA of its own\"",
-                     conf_listener_type_name(l->type), l->name);
-        free(path);
-    }
+static bool trusts_clients_of(const struct conf *conf, const struct conf_ssl_options *listener, const char *link_ca)
+{
+    char *client_ca;
+    bool  is_shared;
+
+    if (listener->verify != CONF_VERIFY_PEER)
+        return false;
+    client_ca = conf_listener_tls_path(conf, listener, BUNDLE_CA);
+    is_shared = link_certificate_trusts_ca(link_ca, client_ca);
+    free(client_ca);
+    return is_shared;
 }
 
-/* The default files may be those of the MQTT listeners. They count only if they can serve as this node's credentials. */
-static bool default_files_fit(const struct conf *conf, const struct links_config *paths)
+/* Whether the links would accept the certificate of a client. `key` then names its listener. */
+static bool admits_clients(const struct conf *conf, const char *link_ca, char *key, size_t key_size)
 {
-    static const char *const reasons[] = {
-        [LINK_CERTIFICATE_SAMPLE] = "they are EMQX's sample files, whose keys are public",
-        [LINK_CERTIFICATE_ONE_PURPOSE] = "the certificate does not allow both server and client authentication",
-        [LINK_CERTIFICATE_OTHER_NAME] = "the certificate does not name this node",
-    };
-    enum link_certificate_fit fit;
-    struct buffer             names;
+    const struct conf_dashboard_https *https = &conf->dashboard.listeners.https;
 
-    buffer_init(&names);
-    put_own_names(conf, &names);
-    add_host(&names, paths->peer_name, NULL);
-    fit = link_certificate_fit(paths->cacertfile, paths->certfile, buffer_view(&names));
-    buffer_fini(&names);
-    /* With peer_name the operator has asked for certificates, and a mismatch is reported as one. */
-    if (fit == LINK_CERTIFICATE_FITS || (fit != LINK_CERTIFICATE_SAMPLE && *paths->peer_name)) {
-        warn_of_shared_ca(conf, paths->cacertfile);
-        return true;
+    if (*conf->cluster.link.ssl_options.peer_name)
+        return false;
+    for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
+        conf_listener_key(l, key, key_size);
+        if (l->enable && trusts_clients_of(conf, &l->ssl_options, link_ca))
+            return true;
     }
-    log_warn(NULL,
-             "cluster_default_certificates_unused certfile=%s reason=\"%s\" hint=\"links use node.cookie; to use "
-             "certificates, name them in cluster.link.ssl_options\"",
-             paths->certfile, reasons[fit]);
+    (void)snprintf(key, key_size, "dashboard.listeners.https");
+    return https->enable && trusts_clients_of(conf, &https->ssl_options, link_ca);
+}
+
+/* False, and logged: a client's certificate would pass as a node's. */
+static bool check_clients_are_kept_out(const struct conf *conf, const char *cacertfile, const char *certfile)
+{
+    struct buffer names = {};
+    char          listener[400];
+
+    if (!admits_clients(conf, cacertfile, listener, sizeof(listener)))
+        return true;
+    link_certificate_dns_names(certfile, &names);
+    log_error(nullptr,
+              "cluster_ca_is_shared listener=%s names_of_this_node=\"%.*s\" reason=\"a client's certificate would pass "
+              "as a node's\" hint=\"" SHARED_CA_ADVICE "\"",
+              listener, VIEW_ARG(buffer_view(&names)));
+    buffer_fini(&names);
     return false;
 }
+
+void link_check_find_invalid(const struct conf *conf, struct conf_report *report)
+{
+    const struct conf_cluster_ssl *ssl = &conf->cluster.link.ssl_options;
+    char                          *ca = conf_expand_path(conf, ssl->cacertfile);
+    char                           listener[400];
+
+    if (ssl->enable && *ca && admits_clients(conf, ca, listener, sizeof(listener)))
+        conf_report_add(report, CONF_INVALID, nullptr, 0, listener,
+                        "the links between nodes trust its CA, so a client's certificate would pass as a node's; "
+                        "first " SHARED_CA_ADVICE);
+    free(ca);
+}
+
+/* ---- the listeners' default files, which the links of release 0.8.0 used where no others were written ---- */
+
+static bool exists_at(const struct conf *conf, const char *setting)
+{
+    char *path = conf_expand_path(conf, setting);
+    bool  exists = file_exists(path);
+
+    free(path);
+    return exists;
+}
+
+static bool certfile_has_key(const struct conf *conf)
+{
+    const struct conf_cluster_ssl *ssl = &conf->cluster.link.ssl_options;
+    char                          *path = conf_expand_path(conf, ssl->certfile);
+    const struct key_pair_files    files = { .purpose = KEY_FOR_NODE, .certfile = path, .password = ssl->password };
+    struct key_pair                pair;
+    bool                           has_key = !key_pair_load(&files, &pair).reason;
+
+    key_pair_fini(&pair);
+    free(path);
+    return has_key;
+}
+
+/* Whether 0.8.0 preferred them to the cookie. */
+static bool listener_files_fit(const struct conf *conf)
+{
+    char                     *ca = conf_expand_path(conf, LISTENER_CA), *cert = conf_expand_path(conf, LISTENER_CERT);
+    struct buffer             names = {};
+    enum link_certificate_fit fit;
+
+    put_own_names(conf, &names);
+    fit = link_certificate_fit(ca, cert, buffer_view(&names));
+    buffer_fini(&names);
+    free(ca);
+    free(cert);
+    return exists_at(conf, LISTENER_CA) && exists_at(conf, LISTENER_CERT) && exists_at(conf, LISTENER_KEY) &&
+           (fit == LINK_CERTIFICATE_FITS ||
+            (fit != LINK_CERTIFICATE_SAMPLE && *conf->cluster.link.ssl_options.peer_name));
+}
+
+/* The settings that name those of them for which no other file is written, each after a comma. */
+static void put_unwritten_files(const struct conf *conf, struct buffer *out)
+{
+    const struct conf_cluster_ssl *ssl = &conf->cluster.link.ssl_options;
+
+    if (!*ssl->cacertfile && exists_at(conf, LISTENER_CA))
+        buffer_append_view(out, VIEW(", cacertfile = \"" LISTENER_CA "\""));
+    if (!*ssl->certfile && exists_at(conf, LISTENER_CERT))
+        buffer_append_view(out, VIEW(", certfile = \"" LISTENER_CERT "\""));
+    if (!*ssl->keyfile && exists_at(conf, LISTENER_KEY) && !certfile_has_key(conf))
+        buffer_append_view(out, VIEW(", keyfile = \"" LISTENER_KEY "\""));
+}
+
+/* Whether the node would lose its cluster with the cookie, or be protected by no secret. Warns a new node that has the choice. */
+static bool is_cookie_a_mistake(const struct conf *conf, const char *folder, bool is_member)
+{
+    if (conf_key_is_set(conf, "cluster.link.ssl_options.certfile") ||
+        file_exists(file_join(folder, COOKIE_MARK).text) || !listener_files_fit(conf))
+        return false;
+    if (is_member || !*conf->node.cookie || is_public_cookie(conf->node.cookie))
+        return true;
+    log_warn(nullptr, "cluster_default_certificates_unused hint=\"links use node.cookie; to use the files in certs/, "
+                      "name them in cluster.link.ssl_options\"");
+    return false;
+}
+
+/* `settings` gets what must be written, as from put_unwritten_files(). */
+static bool relies_on_listener_files(const struct conf *conf, const char *folder, bool is_member,
+                                     struct buffer *settings)
+{
+    if (conf->cluster.link.ssl_options.enable && (names_files(conf) || is_cookie_a_mistake(conf, folder, is_member)))
+        put_unwritten_files(conf, settings);
+    return buffer_len(settings) > 0;
+}
+
+/* With the line for peer_name, if these files will need it. */
+static void report_unwritten_files(const struct conf *conf, struct view settings, struct conf_report *report)
+{
+    const struct conf_cluster_ssl *ssl = &conf->cluster.link.ssl_options;
+    char                          *ca = conf_expand_path(conf, *ssl->cacertfile ? ssl->cacertfile : LISTENER_CA);
+    char                          *cert = conf_expand_path(conf, *ssl->certfile ? ssl->certfile : LISTENER_CERT);
+
+    conf_report_at(report, conf, CONF_ERROR, "cluster.link",
+                   "links use the listeners' default files only if they are written. To use them, write "
+                   "`cluster.link.ssl_options {%.*s }`%s",
+                   VIEW_ARG(view_skip(settings, 1)),
+                   names_files(conf) ? "" : ". If all nodes use node.cookie, set certfile = \"\" there instead");
+    (void)check_clients_are_kept_out(conf, ca, cert);
+    free(ca);
+    free(cert);
+}
+
+/* ---- the start ---- */
 
 /* Without peer_name, the other nodes expect the name or address that they dial. */
 static void check_own_name(const struct conf *conf, const struct links_config *paths)
@@ -142,19 +276,6 @@ static void check_own_name(const struct conf *conf, const struct links_config *p
     buffer_fini(&names);
 }
 
-/* A file that the operator named must exist: falling back to the cookie would hide the mistake. */
-static bool uses_certificates(const struct conf *conf, const struct links_config *paths)
-{
-    const struct conf_cluster_ssl *ssl = &conf->cluster.link.ssl_options;
-
-    if (!is_unset(ssl->cacertfile, "${EMQX_ETC_DIR}/certs/cacert.pem") ||
-        !is_unset(ssl->certfile, "${EMQX_ETC_DIR}/certs/cert.pem") ||
-        !is_unset(ssl->keyfile, "${EMQX_ETC_DIR}/certs/key.pem"))
-        return true;
-    return file_exists(paths->cacertfile) && file_exists(paths->certfile) && file_exists(paths->keyfile) &&
-           default_files_fit(conf, paths);
-}
-
 /* EMQX's keys for the address of its node links hold while cluster.link.bind is not set. */
 static void follow_emqx_bind(const struct conf *conf, struct links_config *config)
 {
@@ -168,27 +289,46 @@ static void follow_emqx_bind(const struct conf *conf, struct links_config *confi
         config->advertise = own_host(conf);
 }
 
-static bool cookie_is_usable(const struct conf *conf, const char *certfile)
+static bool has_short_cookie(const struct conf *conf)
+{
+    return uses_cookie(conf) && *conf->node.cookie && strlen(conf->node.cookie) < COOKIE_MIN_LENGTH;
+}
+
+bool link_setup_allows_bootstrap(const struct conf *conf)
+{
+    if (!has_short_cookie(conf))
+        return true;
+    log_error(
+        nullptr,
+        "cluster_cookie_too_short reason=\"a new cluster needs a node.cookie of at least %zu characters\" "
+        "hint=\"create one with `openssl rand -hex 32`; a node can still join an existing cluster with this one\"",
+        COOKIE_MIN_LENGTH);
+    return false;
+}
+
+static bool cookie_is_usable(const struct conf *conf)
 {
     const char *cookie = conf->node.cookie;
     bool        is_public = is_public_cookie(cookie);
 
     if (!*cookie || (is_public && (conf->profile == CONF_PROFILE_SECURE || emqx_asks_for_tls(conf)))) {
-        log_error(
-            NULL,
-            "cluster_link_credentials_missing certfile=%s reason=\"there are no link certificates, and node.cookie "
-            "is %s\" hint=\"set node.cookie to the same long random secret on all nodes, or set cacertfile, "
-            "certfile and keyfile in cluster.link.ssl_options\"",
-            certfile,
-            !is_public ? "not set"
-            : conf->profile == CONF_PROFILE_SECURE
-                ? "EMQX's default, which the secure profile refuses"
-                : "EMQX's default, although cluster.proto_dist or rpc.driver asks for TLS");
+        log_error(NULL,
+                  "cluster_link_credentials_missing reason=\"there are no link certificates, and node.cookie "
+                  "is %s\" hint=\"set node.cookie to the same long random secret on all nodes, or set cacertfile, "
+                  "certfile and keyfile in cluster.link.ssl_options\"",
+                  !is_public ? "not set"
+                  : conf->profile == CONF_PROFILE_SECURE
+                      ? "EMQX's default, which the secure profile refuses"
+                      : "EMQX's default, although cluster.proto_dist or rpc.driver asks for TLS");
         return false;
     }
     if (is_public)
         log_warn(NULL, "cluster_cookie_is_default hint=\"anybody who can reach cluster.link.bind can join the cluster: "
                        "set node.cookie\"");
+    else if (has_short_cookie(conf))
+        log_warn(nullptr,
+                 "cluster_cookie_is_weak hint=\"it can be guessed from a recorded handshake, and starts no new "
+                 "cluster: set node.cookie to a long random secret\"");
     return true;
 }
 
@@ -227,11 +367,11 @@ enum status link_setup_start(struct links *links, const struct conf *conf, uint6
                                                .peer_name = l->ssl_options.peer_name };
 
     follow_emqx_bind(conf, &config);
-    if (!config.plain && !uses_certificates(conf, &config))
+    if (uses_cookie(conf))
         config.cookie = conf->node.cookie;
     else if (!config.plain && !*config.peer_name)
         check_own_name(conf, &config);
-    if (!config.cookie || cookie_is_usable(conf, cert))
+    if (config.plain || (config.cookie ? cookie_is_usable(conf) : check_clients_are_kept_out(conf, ca, cert)))
         st = links ? links_start(links, &config) : load_credentials_only(&config);
     free(ca);
     free(cert);
@@ -239,9 +379,35 @@ enum status link_setup_start(struct links *links, const struct conf *conf, uint6
     return st;
 }
 
-void link_setup_check(const struct conf *conf)
+enum status link_setup_prepare(const struct conf *conf, const char *folder, bool is_member)
 {
-    (void)!link_setup_start(NULL, conf, 0, 0, 0);
+    struct file_path mark = file_join(folder, COOKIE_MARK);
+    struct buffer    unwritten = {};
+    bool             is_refused = relies_on_listener_files(conf, folder, is_member, &unwritten);
+
+    buffer_fini(&unwritten);
+    if (is_refused) {
+        log_error(nullptr,
+                  "cluster_link_files_not_written reason=\"links use the listeners' default files only if they "
+                  "are written\" hint=\"`mainspring check` prints the lines to write\"");
+        return ST_INVALID;
+    }
+    return uses_cookie(conf) && !file_exists(mark.text) ? file_replace(mark.text, VIEW(""), 0600) : ST_OK;
+}
+
+void link_setup_check(const struct conf *conf, struct conf_report *report)
+{
+    struct file_path    folder = file_join(conf->data_dir, "store");
+    struct buffer       unwritten = {};
+    struct cluster_file file;
+    bool is_member = access(folder.text, X_OK) == 0 && cluster_file_read(folder.text, &file) == ST_OK &&
+                                    file.state == CLUSTER_MEMBER;
+
+    if (relies_on_listener_files(conf, folder.text, is_member, &unwritten))
+        report_unwritten_files(conf, buffer_view(&unwritten), report);
+    else if (link_setup_start(nullptr, conf, 0, 0, 0) == ST_OK && !is_member)
+        (void)!link_setup_allows_bootstrap(conf);
+    buffer_fini(&unwritten);
 }
 
 unsigned link_check_expected_nodes(const struct conf *conf)

@@ -541,6 +541,8 @@ enum status membership_form(struct membership *m)
     while (!formed) {
         if (shutdown_is_asked())
             return ST_CLOSED;
+        if (atomic_load_explicit(&m->refuses_bootstrap, memory_order_acquire))
+            return ST_INVALID;
         (void)pthread_mutex_lock(&m->lock);
         if (!m->formed)
             membership_wait_a_second(m);
@@ -603,6 +605,8 @@ bool membership_is_replicant(const struct membership *m)
 /* A store that was alone, and has others from now on, is the cluster they join. */
 static enum status found_alone(struct membership *m)
 {
+    if (!link_setup_allows_bootstrap(m->config.conf))
+        return ST_INVALID;
     m->file = (struct cluster_file){ .state = CLUSTER_MEMBER, .voters = { m->config.site }, .voter_count = 1 };
     m->file.cluster = founding_draw_id();
     return cluster_file_write(m->config.folder, &m->file);
@@ -624,6 +628,8 @@ enum status membership_open(const struct membership_config *config, struct membe
         m->file.voters[0] = config->site;
         m->file.voter_count = 1;
     }
+    if (st == ST_OK && (m->file.state != CLUSTER_NONE || discovery_is_wanted(&config->conf->cluster)))
+        st = link_setup_prepare(config->conf, config->folder, m->file.state == CLUSTER_MEMBER);
     if (st == ST_OK && m->file.state == CLUSTER_NONE && discovery_is_wanted(&config->conf->cluster))
         st = found_alone(m);
     if (st == ST_OK && m->file.state != CLUSTER_NONE) {

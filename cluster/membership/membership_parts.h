@@ -100,6 +100,7 @@ struct membership {
     bool                     in_statefulset;
     unsigned                 ordinal;            /* of its pod there */
     bool                     suspects;           /* it would found a cluster, but there may be one */
+    atomic_bool              refuses_bootstrap;  /* it would found one, but may not: the start fails */
 
     pthread_mutex_t          lock;
     pthread_cond_t           changed;
@@ -173,6 +174,11 @@ void transitions_note_settled(struct membership *m);
 bool transitions_can_lose(struct membership *m, uint64_t site);
 
 /* link_setup.c */
+/* Before the store joins or bootstraps a cluster, and at each later start. ST_INVALID: the node relies on files that the settings do
+ * not name; ST_IO. Logged. */
+MUST_USE enum status link_setup_prepare(const struct conf *conf, const char *folder, bool is_member);
+/* False, and logged: the credentials are too weak for a new cluster. */
+MUST_USE bool link_setup_allows_bootstrap(const struct conf *conf);
 /* Starts the links as the configuration says. ST_INVALID, ST_IO: logged. */
 MUST_USE enum status link_setup_start(struct links *links, const struct conf *conf, uint64_t site, uint64_t cluster,
                                       uint32_t incarnation);

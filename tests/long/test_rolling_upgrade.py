@@ -1,14 +1,17 @@
 """Three nodes go from the last release to this build one at a time, and serve throughout."""
+import re
 import shutil
 
 from support.mqtt.availability import check_will_comes_first
 from support.mqtt.durable_steps import come, numbered, send, subscribed
 from support.mqtt.groups import Member, take_all
 from support.nodes.api import Api
-from support.nodes.cluster import Cluster
+from support.nodes.cluster import Cluster, Node
 from support.nodes.copies import messages_until_marker
-from support.nodes.ctl import ctl, ok, refused
-from support.nodes.releases import LAST_FORMAT, LAST_LEVEL, THIS_FORMAT, THIS_LEVEL, check_store_is_refused_unchanged, previous_program, store_format
+from support.nodes.ctl import ctl, ok, refused, run
+from support.nodes.link_certificate import VERIFYING_LISTENER, with_default_files
+from support.nodes.releases import LAST_FORMAT, LAST_LEVEL, THIS_FORMAT, THIS_LEVEL, check_store_is_refused_unchanged, previous_program, refusal, store_format
+from support.servers.authority import Authority
 from support.waiting import eventually
 
 
@@ -143,3 +146,34 @@ def test_a_new_cluster_begins_at_the_level_of_its_oldest_founder():
             subscribed(nodes[old - 1], "historian", "plant/#", 1)
             send(nodes[old - 1], "plant/oven", [b"1"])
             assert [store_format(node) for node in nodes] == [LAST_FORMAT] * 3
+
+
+def test_a_cluster_on_the_default_files_of_the_listeners_rolls_with_the_lines_from_check(tmp_path):
+    authority = Authority(tmp_path, "plant")
+    for number in range(3):
+        authority.issue(f"n{number}", extensions="subjectAltName=IP:127.0.0.1,DNS:mqtt.example\n")
+    conf = 'cluster.link.ssl_options.enable = true, node.cookie = "a secret that the links ignore"' + VERIFYING_LISTENER
+    cluster = Cluster(3, conf, timeout_scale=1, make=lambda number, text: with_default_files(Node(text), authority, f"n{number}"))
+    for node in cluster.nodes:
+        node.program = previous_program()
+    with cluster as nodes:
+        plant = Plant(nodes[0])
+        for node in nodes:
+            checked = run("check", "-c", node.conf_file, "--data", node.data_dir)
+            name = re.search(r'names_of_this_node="(.*?)"', checked.stdout)[1]
+            lines = [line.replace("NAME", name) for line in re.findall(r"write `(.*?)`", checked.stdout)]
+            assert checked.returncode == 1 and len(lines) == 2, checked.stdout
+            node.stop()
+            plant.publish([other for other in nodes if other is not node])
+            node.program = None
+            if node is nodes[0]:
+                assert "cluster_link_files_not_written" in refusal(node)
+            node.conf_file.write_text("\n".join([node.conf_file.read_text(), *lines]))
+            assert run("check", "-c", node.conf_file, "--data", node.data_dir).returncode == 0
+            cluster.start(node)
+            assert "can stop" in ok(node, "cluster", "can-stop", "--wait")
+            plant.publish(nodes)
+            plant.roam(node)
+        replace(cluster, nodes[0], previous_program())    # a rollback keeps the lines
+        plant.publish(nodes)
+        plant.roam(nodes[0])

@@ -71,7 +71,7 @@ class Plant(ExitStack):
         self.cluster = Cluster(3, SECURE + cloud_conf(self.line.port, f"""
             node.workers = 1
             crl_cache.files = ["{folder}/crl"]
-            cluster.link.ssl_options {{ enable = true, {self._files("node")} }}
+            cluster.link.ssl_options {{ enable = true, {self._files("node")}, peer_name = nodes.example }}
             listeners.ssl.default {{ enable = true, bind = "127.0.0.1:0", ssl_options {{ {self._files("listener")} }} }}
             listeners.ssl.plant {{ bind = "127.0.0.1:0", ssl_options {{ {self._files("listener")}
                 verify = verify_peer, fail_if_no_peer_cert = true, enable_crl_check = true }} }}"""), make=make, timeout_scale=1)
@@ -105,7 +105,8 @@ class Plant(ExitStack):
         if what == "crl":
             content = self.ca.crl(end_s)
         else:
-            self.ca.issue(what, end=end_s, extensions="subjectAltName=IP:127.0.0.1,DNS:localhost\nextendedKeyUsage=serverAuth,clientAuth\n")
+            names = "IP:127.0.0.1,DNS:localhost" + (",DNS:nodes.example" if what == "node" else "")
+            self.ca.issue(what, end=end_s, extensions=f"subjectAltName={names}\nextendedKeyUsage=serverAuth,clientAuth\n")
             content = b"".join((self.ca.folder / f"{what}.{kind}").read_bytes() for kind in ("pem", "key"))
         (self.folder / "new").write_bytes(content)
         (self.folder / "new").replace(self.folder / what)

@@ -374,7 +374,7 @@ static void run_steps(struct conf *conf, bool is_offline)
     durable_store_check_key(&conf->durable.encryption);
     begin_step("cluster.link", CONF_WARNING);
     if (node_state_expects_peers(conf->data_dir, conf))
-        link_setup_check(conf);
+        link_setup_check(conf, step.report);
     check_first_start(conf);
     check_chain("mqtt:global", "", conf->authentication, conf->authentication_count);
     check_access_files(conf);

@@ -12,6 +12,8 @@
 #include "broker/core/durable/stream/collection.h"
 #include "broker/core/hook.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/store/node_state.h"
+#include "cluster/membership/link_check.h"
 #include "conf/settings/checks/unused_guards.h"
 #include "conf/settings/load.h"
 #include "conf/settings/output/hidden.h"
@@ -56,6 +58,8 @@ static void find_invalid(struct conf *conf, struct conf_report *report)
     bridge_find_invalid(conf, report);
     collections_find_invalid(conf, report);
     devices_find_invalid(conf, report);
+    if (node_state_expects_peers(conf->data_dir, conf))
+        link_check_find_invalid(conf, report);
     if (upper_check)
         upper_check(conf, report);
 }

@@ -4,7 +4,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "broker/lib/base/file.h"
 #include "conf/settings/features/bundles.h"
 
 #define CRL_IGNORED_TEXT "accepts certificates that crl_cache.files revokes; set ssl_options.check_crl_files = true"
@@ -62,15 +61,7 @@ static bool has_id(const struct conf_listener *l, const char *id)
 
 static bool links_use_certificates(const struct conf *c)
 {
-    const struct conf_cluster_ssl *o = &c->cluster.link.ssl_options;
-    char                          *certfile = conf_expand_path(c, o->certfile);
-    bool seeks_nodes = c->cluster.discovery_strategy != CONF_DISCOVERY_MANUAL &&
-                       c->cluster.discovery_strategy != CONF_DISCOVERY_SINGLETON;
-    bool has_certificate =
-        conf_key_is_set(c, "cluster.link.ssl_options.certfile") || (seeks_nodes && file_exists(certfile));
-
-    free(certfile);
-    return o->enable && has_certificate;
+    return c->cluster.link.ssl_options.enable && *c->cluster.link.ssl_options.certfile;
 }
 
 bool conf_links_check_crl_files(const struct conf *c)

@@ -358,24 +358,9 @@ static bool has_file(const struct conf *conf, const char *setting)
     return exists;
 }
 
-static bool links_use_default_files(const struct conf *conf)
-{
-    const struct conf_cluster_ssl *link = &conf->cluster.link.ssl_options;
-    char                          *path = conf_expand_path(conf, link->certfile);
-    STACK_OF(X509)                *loaded = key_ring_status(path, KEY_FOR_NODE).chain;
-    bool has_discovery = conf->cluster.discovery_strategy != CONF_DISCOVERY_MANUAL &&
-                         conf->cluster.discovery_strategy != CONF_DISCOVERY_SINGLETON;
-    bool is_used = loaded || (has_discovery && has_file(conf, link->certfile));
-
-    pem_free_certificates(loaded);
-    free(path);
-    return is_used && link->enable && !conf_key_is_set(conf, "cluster.link.ssl_options.certfile");
-}
-
 json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_bundles)
 {
     const struct conf_dashboard_https *https = &conf->dashboard.listeners.https;
-    const struct conf_cluster_ssl     *link = &conf->cluster.link.ssl_options;
     const struct files                 f = { json_object(), json_object(), json_object() };
     json_t                            *rows = json_array();
     char                               key[KEY_MAX], id[KEY_MAX];
@@ -392,10 +377,6 @@ json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_
     }
     if (https->enable && (https->bind.port != 0 || https->bind.host[0]))
         add_listener_files(&f, &https->ssl_options, "dashboard.listeners.https", "https:dashboard");
-    if (links_use_default_files(conf)) {
-        add_file(&f, VIEW("cluster.link"), "certfile", link->certfile);
-        add_file(&f, VIEW("cluster.link"), "cacertfile", link->cacertfile);
-    }
     add_other_files(&f, conf->_tree, "", "");
     add_file_rows(rows, conf, f.chains, f.passwords, "chain");
     add_file_rows(rows, conf, f.authorities, NULL, "ca");

@@ -7,20 +7,24 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.nodes.broker import BrokerFailed
+from support.nodes.api import Api
+from support.nodes.broker import Broker, BrokerFailed
 from support.nodes.cluster import Cluster, Node
 from support.nodes.ctl import ok, run
 from support.nodes.lifecycle import members, pod, wait_until_ready
+from support.nodes.link_certificate import VERIFYING_LISTENER, WRITTEN_DEFAULT_FILES, with_default_files
 from support.nodes.ports import free_port
-from support.servers.authority import KEY, Authority, openssl
+from support.servers.authority import Authority
 from support.waiting import eventually
 
 TLS = "cluster.link.ssl_options.enable = true\n"
+COOKIE = 'node.cookie = "the secret of the nodes"\n'
+BOTH = "extendedKeyUsage=serverAuth,clientAuth\n"
 
 
-def assert_third_is_kept_out(settings, *complaints):
+def assert_third_is_kept_out(settings, *complaints, prepare=lambda node: node):
     """settings(number) is the configuration of each of three nodes."""
-    cluster = Cluster(3, TLS, later=1, make=lambda number, conf: pod(number, conf + settings(number)))
+    cluster = Cluster(3, TLS, later=1, make=lambda number, conf: prepare(pod(number, conf + settings(number))))
     with cluster as (one, two, three):
         wait_until_ready(one, two)
         starting = cluster.threads.submit(three.start)
@@ -33,14 +37,14 @@ def assert_third_is_kept_out(settings, *complaints):
 
 
 def test_without_certificates_only_nodes_with_the_same_cookie_connect():
-    assert_third_is_kept_out(lambda number: f'node.cookie = "{"another" if number == 2 else "a long secret"}"',
+    assert_third_is_kept_out(lambda number: f'node.cookie = "{"another long secret" if number == 2 else "the secret of the nodes"}"',
                              "node.cookie and cluster.name must be the same")
 
 
 def test_an_abandoned_handshake_with_the_right_cookie_blames_no_certificate():
     own = ("127.0.0.1", free_port())
     with socket.create_server(("127.0.0.1", 0)) as seed:
-        conf = f"""node.cookie = "a long secret", cluster.bootstrap_wait = 0s
+        conf = COOKIE + f"""cluster.bootstrap_wait = 0s
                    cluster.static.seeds = ["127.0.0.1:{own[1]}", "127.0.0.1:{seed.getsockname()[1]}"]"""
         with Cluster(1, TLS + conf, addresses=[f"127.0.0.1:{own[1]}"]) as (node,):
             seed.settimeout(30)
@@ -127,34 +131,103 @@ def test_a_node_without_usable_credentials_says_what_to_set(conf, reason):
         pass
 
 
-def with_default_files(node, authority, name):
-    (node.folder / "certs").mkdir()
-    for default, path in (("cacert.pem", "ca.pem"), ("cert.pem", f"{name}.pem"), ("key.pem", f"{name}.key")):
-        shutil.copy(authority.folder / path, node.folder / "certs" / default)
-    return node
+@pytest.fixture(scope="module")
+def plant(tmp_path_factory):
+    """One CA for the brokers and the devices."""
+    authority = Authority(tmp_path_factory.mktemp("plant"), "plant")
+    authority.issue("broker", extensions="subjectAltName=IP:127.0.0.1,DNS:one.nodes.example\n" + BOTH)
+    authority.issue("device", extensions="extendedKeyUsage=clientAuth\n")
+    return authority
 
 
-@pytest.mark.slow
-def test_default_files_count_only_if_they_are_certificates_for_the_node(tmp_path):
-    authority, sample = Authority(tmp_path, "own"), Authority(tmp_path, "sample")
-    openssl("req", "-x509", *KEY, "-keyout", "ca.key", "-out", "ca.pem", "-subj", "/O=EMQ/CN=RootCA", cwd=sample.folder)
-    both = "extendedKeyUsage=serverAuth,clientAuth\n"
-    cases = [(authority, "subjectAltName=IP:127.0.0.1\n" + both, None),
-             (authority, "subjectAltName=DNS:mqtt.example\n" + both, "does not name this node"),
-             (authority, "subjectAltName=IP:127.0.0.1\nextendedKeyUsage=serverAuth\n", "does not allow both"),
-             (sample, "subjectAltName=IP:127.0.0.1\n" + both, "EMQX's sample")]
-    for number, (issuer, extensions, reason) in enumerate(cases):
-        issuer.issue(f"n{number}", extensions=extensions)
-        node = with_default_files(Node('cluster { discovery_strategy = static, static.seeds = ["127.0.0.1:9"] }'),
-                                  issuer, f"n{number}")
-        checked = run("check", "-c", node.conf_file)
+def files_of(authority, name):
+    return f'cacertfile = "{authority.pem}", certfile = "{authority.folder}/{name}.pem", keyfile = "{authority.folder}/{name}.key"'
+
+
+@pytest.mark.parametrize("written, complaint", [
+    (COOKIE, "node.cookie and cluster.name must be the same"),
+    (WRITTEN_DEFAULT_FILES + '\ncluster.link.ssl_options.peer_name = ".nodes.example"', "cluster_peer_name_mismatch expected=.nodes.example"),
+], ids=["cookie", "peer_name"])
+def test_the_certificate_of_a_device_admits_no_node(plant, written, complaint):
+    device = f'cluster.link.ssl_options {{ {files_of(plant, "device")}, peer_name = one.nodes.example }}'
+    assert_third_is_kept_out(lambda number: device if number == 2 else VERIFYING_LISTENER + written, complaint,
+                             prepare=lambda node: with_default_files(node, plant, "broker"))
+
+
+def test_check_refuses_credentials_that_were_not_written_for_nodes(plant, tmp_path):
+    below, other = Authority(tmp_path, "devices", plant), Authority(tmp_path, "other")
+    (tmp_path / "both.pem").write_text(other.pem.read_text() + plant.pem.read_text())
+    links = f"cluster.link.ssl_options {{ {files_of(plant, 'broker')} }}\n"
+
+    def clients_of(file):
+        return f'{VERIFYING_LISTENER}listeners.ssl.devices.ssl_options.cacertfile = "{file}"\n'
+
+    for conf, status, said in [
+        ("", 1, f"`{WRITTEN_DEFAULT_FILES}`"),    # EMQX's public cookie does not replace them
+        ('cluster.link.ssl_options.certfile = ""', 0, "cluster_cookie_is_default"),
+        (COOKIE, 0, "cluster_default_certificates_unused"),
+        (f'cluster.link.ssl_options {{ certfile = "{plant.folder}/broker.pem", keyfile = "{plant.folder}/broker.key" }}', 1,
+         '`cluster.link.ssl_options { cacertfile = "${EMQX_ETC_DIR}/certs/cacert.pem" }`'),
+        (WRITTEN_DEFAULT_FILES, 0, "0 errors"),
+        (VERIFYING_LISTENER + WRITTEN_DEFAULT_FILES, 1, 'cluster_ca_is_shared listener=listeners.ssl.devices names_of_this_node="one.nodes.example"'),
+        (links + clients_of(tmp_path / "both.pem"), 1, "cluster_ca_is_shared"),
+        (links + clients_of(below.pem), 1, "cluster_ca_is_shared"),
+        (links + clients_of(other.pem), 0, "0 errors"),
+        ('node.cookie = "fifteen letters"', 1, "at least 16 characters"),
+        ('node.cookie = "sixteen letters."', 0, "0 errors"),
+    ]:
+        node = with_default_files(Node('cluster { discovery_strategy = static, static.seeds = ["127.0.0.1:9"] }\n' + conf), plant, "broker")
+        checked = run("check", "-c", node.conf_file, "--data", node.data_dir)
         shutil.rmtree(node.folder)
-        said = checked.stdout + checked.stderr
-        assert checked.returncode == 0 and (reason in said if reason else "certificates_unused" not in said), said
+        assert checked.returncode == status and said in checked.stdout, (conf, checked.stdout)
 
-    cluster = Cluster(2, TLS + 'node.cookie = "a long secret"', make=lambda _, conf: with_default_files(Node(conf), authority, "n1"))
-    with cluster as (one, _):
-        assert sorted(members(one)) == [1, 2]
+
+def test_a_listener_cannot_be_given_the_ca_of_the_nodes(plant):
+    cluster = Cluster(1, TLS + WRITTEN_DEFAULT_FILES, make=lambda _, conf: with_default_files(Node(conf), plant, "broker"))
+    with cluster as (node,):
+        answer = Api(node).login().post("/listeners", {"type": "ssl", "name": "devices", "bind": "127.0.0.1:0",
+                                                       "ssl_options": {"verify": "verify_peer"}})
+        assert answer.status == 400 and "would pass as a node's" in answer.text
+        node.stop()
+        node.conf_file.write_text(node.conf_file.read_text() + VERIFYING_LISTENER)
+        with pytest.raises(BrokerFailed, match="cluster_ca_is_shared"):
+            node.start()
+        node.kill9()
+
+
+def test_a_cluster_with_a_cookie_restarts_beside_the_default_files(plant):
+    cluster = Cluster(1, TLS + COOKIE, make=lambda _, conf: with_default_files(Node(conf), plant, "broker"))
+    with cluster as (node,):
+        node.stop()
+        assert run("check", "-c", node.conf_file, "--data", node.data_dir).returncode == 0
+        cluster.start(node)
+
+
+def test_a_short_cookie_starts_no_cluster():
+    with pytest.raises(BrokerFailed, match="cannot start: .*at least 16 characters"), Cluster(1, TLS + "node.cookie = short"):
+        pass
+    with Broker("node.cookie = short") as single:
+        single.stop()
+        address = f"127.0.0.1:{free_port()}"
+        single.conf_file.write_text(single.conf_file.read_text() +
+                                    f'cluster {{ discovery_strategy = static, static.seeds = ["{address}"], link.bind = "{address}" }}')
+        with pytest.raises(BrokerFailed, match="at least 16 characters"):
+            single.start()
+        single.kill9()
+
+
+def test_an_existing_cluster_keeps_its_short_cookie_and_takes_new_nodes():
+    cluster = Cluster(2, "node.cookie = short", later=1)
+    cluster.nodes[0].conf_file.write_text(cluster.nodes[0].conf_file.read_text() + "\ncluster.bootstrap_wait = 0s\n")
+    with cluster as nodes:
+        nodes[0].stop()
+        for node in nodes:
+            node.conf_file.write_text(node.conf_file.read_text() + "\n" + TLS)
+        checked = run("check", "-c", nodes[0].conf_file, "--data", nodes[0].data_dir)
+        assert checked.returncode == 0 and "cluster_cookie_is_weak" in checked.stdout
+        for node in nodes:
+            cluster.start(node)
+        assert sorted(members(nodes[1])) == [1, 2]
 
 
 @pytest.mark.parametrize("conf, status, said", [

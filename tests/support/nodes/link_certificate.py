@@ -1,9 +1,22 @@
-"""TLS for the links between nodes that are not on loopback."""
+"""Certificates for the links between nodes."""
 import os
+import shutil
 import struct
 import subprocess
 
 from support.nodes.broker import shim
+
+WRITTEN_DEFAULT_FILES = ('cluster.link.ssl_options { cacertfile = "${EMQX_ETC_DIR}/certs/cacert.pem", '
+                         'certfile = "${EMQX_ETC_DIR}/certs/cert.pem", keyfile = "${EMQX_ETC_DIR}/certs/key.pem" }')
+VERIFYING_LISTENER = '\nlisteners.ssl.devices { bind = "127.0.0.1:0", ssl_options.verify = verify_peer }\n'
+
+
+def with_default_files(node, authority, name):
+    """Puts the CA and one of its certificates where a TLS listener looks for them by default."""
+    (node.folder / "certs").mkdir()
+    for default, path in (("cacert.pem", "ca.pem"), ("cert.pem", f"{name}.pem"), ("key.pem", f"{name}.key")):
+        shutil.copy(authority.folder / path, node.folder / "certs" / default)
+    return node
 
 
 def link_certificate(folder, addresses):
