@@ -331,7 +331,7 @@ static bool link_would_lock_out(const struct conf_source *source)
 
     conf_report_init(&report);
     would = conf_load(source, &conf, &report) == ST_OK && conf_has_implied_anonymous_access(conf) &&
-            !conf_has_link_or_devices(conf);
+            !conf_acts_for_clients(conf);
     conf_report_fini(&report);
     conf_unref(conf);
     return would;

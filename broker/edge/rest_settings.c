@@ -111,7 +111,7 @@ static bool allows_anonymous(const struct conf *conf, json_t *settings)
 
     if (json_is_boolean(written))
         return json_is_true(written);
-    return conf->edge.allow_anonymous == CONF_ANONYMOUS_AUTO && !conf_has_link_or_devices(conf);
+    return conf->edge.allow_anonymous == CONF_ANONYMOUS_AUTO && !conf_acts_for_clients(conf);
 }
 
 static json_t *basic_settings(const struct rest_call *c, json_t *settings)

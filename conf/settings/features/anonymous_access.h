@@ -5,7 +5,7 @@
  *   profile = legacy                                              anybody, while no authenticator is enabled
  *   the listener has an authenticator, also a disabled one        nobody
  *   edge.allow_anonymous = true                                   anybody
- *   edge.allow_anonymous = auto, without a link and devices       anybody
+ *   edge.allow_anonymous = auto, unless conf_acts_for_clients()   anybody
  *   edge.allow_anonymous = auto, and a certificate is required    anybody
  *   edge.allow_anonymous = auto, or a listener on loopback        clients of this machine
  *
@@ -28,9 +28,10 @@ bool conf_admits_anonymous(const struct conf *c, const struct conf_listener *l, 
 bool conf_listener_is_on_loopback(const struct conf_listener *l);
 bool conf_listener_requires_certificate(const struct conf_listener *l);
 
-/* Whether the broker has a federation link or devices, so that a forged message reaches the cloud or a machine. */
-bool conf_has_link_or_devices(const struct conf *c);
-/* Whether a link or devices lock clients of other hosts out, because edge.allow_anonymous is auto. */
+/* Whether the broker has a federation link, devices, or an enabled connector, action or source with a secret or a certificate. A
+ * client's message then reaches the cloud or a machine in the broker's name. */
+bool conf_acts_for_clients(const struct conf *c);
+/* Whether that locks clients of other hosts out, because edge.allow_anonymous is auto. */
 bool conf_has_implied_anonymous_access(const struct conf *c);
 /* If both hold, reports a wrong value with the line to write, and closes an authenticator that accepts any password.
  * In a nanomq.conf that names its profile, auto becomes false. */

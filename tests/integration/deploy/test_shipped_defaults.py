@@ -111,6 +111,7 @@ def gateway(text, joins=False):
 
 
 UNWRITTEN = NANOMQ_EXAMPLE.replace(ANONYMOUS, "").replace(PASSWORD, "")
+BRIDGE = 'bridges.mqtt.cloud { server = "mqtt-tcp://127.0.0.1:1", username = basel, password = pw, forwards = [{ local_topic = "p/#", remote_topic = "" }] }'
 # Loopback replaces a login while no authenticator exists, and a TCP proxy's clients look like those of this machine.
 PROXY = "the proxy's own line that forwards to 127.0.0.1"
 TABLE = {
@@ -125,6 +126,7 @@ TABLE = {
     "NanoMQ's example": (gateway(NANOMQ_EXAMPLE), MQTT | API, MQTT | API, [ANONYMOUS, PASSWORD]),
     "NanoMQ's example, joined": (gateway(NANOMQ_EXAMPLE, joins=True), MQTT | API, MQTT | API, [ANONYMOUS, PASSWORD]),
     "the example without these lines, no link": (gateway(UNWRITTEN), MQTT, MQTT, ['listeners.tcp.bind = "0.0.0.0:1883"']),
+    "the example without these lines, with a bridge's password": (gateway(UNWRITTEN + BRIDGE), NOTHING, MQTT, [PROXY]),
     "the example without these lines, joined": (gateway(UNWRITTEN, joins=True), NOTHING, MQTT, [PROXY]),
     "the same with passwords": (gateway(UNWRITTEN + "auth.password.plc7 = s3cret", joins=True), NOTHING, NOTHING, []),
     "the same, where any password would do": (gateway(UNWRITTEN + "auth.allow_anonymous = false", joins=True), NOTHING, NOTHING, []),

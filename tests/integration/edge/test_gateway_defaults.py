@@ -19,6 +19,8 @@ from support.waiting import eventually
 PUBLIC = 'listeners.tcp.bind = "0.0.0.0:0"\n'
 PASSWORDS = "auth.password { plc7 = pw }\n"
 DEVICE = 'mainspring.devices.d { driver = modbus, topic = "p/d", tcp = "127.0.0.1:1", tags.speed.address = 0 }\n'
+BRIDGE = 'bridges.mqtt.cloud { server = "tls+mqtt-tcp://127.0.0.1:1", forwards = [{ local_topic = "p/#", remote_topic = "" }], %s }\n'
+HOOK = 'webhook { url = "http://127.0.0.1:1/events", events = [{ event = on_message_publish }], headers { %s } }\n'
 LINE = "auth.allow_anonymous = true"
 
 
@@ -38,8 +40,18 @@ def check(folder, text, **env):
     (PUBLIC + PASSWORDS + DEVICE + "auth.allow_anonymous = false\n", False),
     (PUBLIC + PASSWORDS + DEVICE + 'auth.http_auth.auth_req.url = "http://127.0.0.1:1"\n', False),
     (PUBLIC + DEVICE + "mainspring.listeners.tcp.default.enable_authn = false\n", False),
+    (PUBLIC + BRIDGE % "username = basel", False),
+    (PUBLIC + BRIDGE % "username = basel, password = pw", True),
+    (PUBLIC + BRIDGE % 'ssl { certfile = "CERT", keyfile = "KEY" }', True),
+    (LOOPBACK + BRIDGE % "username = basel, password = pw", False),
+    (PUBLIC + HOOK % 'content-type = "application/json"', False),
+    (PUBLIC + HOOK % 'authorization = "Bearer t"', True),
+    (PUBLIC + 'mainspring.connectors.mqtt.m { server = "127.0.0.1:1", username = u, password = pw }\n', True),
+    (PUBLIC + 'mainspring.connectors.mqtt.m { server = "127.0.0.1:1", username = u, password = pw, enable = false }\n', False),
+    (PUBLIC + 'mainspring.connectors.mqtt.password { server = "127.0.0.1:1" }\n', False),
 ])
 def test_check_fails_with_the_line_that_keeps_anonymous_clients(tmp_path, text, needs_line):
+    text = text.replace("CERT", str(certificates().client_cert)).replace("KEY", str(certificates().client_key))
     checked = check(tmp_path, text)
     assert (checked.returncode, f"`{LINE}`" in checked.stdout) == (needs_line, needs_line), checked.stdout
     assert not needs_line or check(tmp_path, text + LINE).returncode == 0
