@@ -12,7 +12,7 @@
 #include "broker/lib/client/tcp.h"
 #include "broker/lib/mqtt/packet.h"
 
-enum { CONNACK_MAX = 256 * 1024, WINDOW_MAX = 30000, V3_BAD_VERSION = 1, V3_UNAVAILABLE = 3, V3_BAD_PASSWORD = 4, NO_CONNACK = 0x100 };
+enum { CONNACK_MAX = 256 * 1024, WINDOW_MAX = 30000, V3_BAD_VERSION = 1, V3_UNAVAILABLE = 3, V3_BAD_PASSWORD = 4, V3_NOT_AUTHORIZED = 5, NO_CONNACK = 0x100 };
 
 /* One server, and what came of the last CONNECT to it. */
 struct attempt {
@@ -345,6 +345,17 @@ static struct stream *connect_clean_if_needed(struct attempt *a, const char *cli
     return connect_as(a, client_id, true);
 }
 
+/* A server that ties a session to its user has no code of its own for that refusal. */
+static void advise_on_session_owner(const struct attempt *a)
+{
+    size_t len = strlen(a->error);
+
+    if (!a->login->clean && (a->code == V3_NOT_AUTHORIZED || a->code == RC_NOT_AUTHORIZED))
+        (void)snprintf(a->error + len, a->error_size - len,
+                       "; if the login has changed, delete the old login's session there: `ctl clients kick %s`",
+                       a->login->client_id);
+}
+
 static struct stream *connect_to_server(struct attempt *a)
 {
     const struct mqtt_login *login = a->login;
@@ -360,10 +371,12 @@ static struct stream *connect_to_server(struct attempt *a)
             return NULL;
     }
     s = connect_as(a, login->client_id, login->clean);
-    if (s || !login->may_be_clean || !a->rejected || a->code == V3_BAD_PASSWORD ||
-        a->code == RC_BAD_USERNAME_OR_PASSWORD)
-        return s;
-    return connect_clean_if_needed(a, login->client_id);
+    if (!s && login->may_be_clean && a->rejected && a->code != V3_BAD_PASSWORD &&
+        a->code != RC_BAD_USERNAME_OR_PASSWORD)
+        s = connect_clean_if_needed(a, login->client_id);
+    if (!s)
+        advise_on_session_owner(a);
+    return s;
 }
 
 struct stream *mqtt_connect(const struct mqtt_login *login, struct mqtt_limits *limits, struct buffer *in, char *error,

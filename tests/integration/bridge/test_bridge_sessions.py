@@ -1,4 +1,5 @@
 """The session of an MQTT bridge on the other broker."""
+import re
 import time
 from types import SimpleNamespace
 
@@ -6,7 +7,7 @@ import pytest
 
 from support.mqtt.mqtt_raw import Client
 from support.nodes.api import Api
-from support.nodes.broker import Broker
+from support.nodes.broker import SECURE, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
 from support.nodes.data_path import DataPath, rule
@@ -228,3 +229,18 @@ def test_the_period_of_a_lost_session_lasts_until_the_subscription_is_accepted()
         allow_wildcards(True)
         eventually(lambda: [lost["subscribed"] for lost in lost_sessions(b)] == [True], 60)
         assert lost_sessions(b)[0]["to_ms"] >= refused_ms
+
+
+@pytest.mark.parametrize("version", ["v4", "v5"])
+def test_a_source_with_a_new_login_names_the_session_to_delete(version):
+    with Broker(SECURE) as cloud:
+        for user in ("old", "new"):
+            ok(cloud, "admit", user, "--topic", "plant/#", "--password", "change-me")
+        with DataPath(inbound(SimpleNamespace(port=cloud.port()), f"proto_ver = {version}, username = old, password = change-me")) as b:
+            b.await_connected("mqtt:old", "sources")
+            b.conf_file.write_text(b.conf_file.read_text().replace("username = old", "username = new"))
+            ok(b, "conf", "reload")
+            api = Api(b).login()
+            advice = eventually(lambda: re.search(r"`ctl (clients kick \S+)`", api.get("/sources/mqtt:old").text))
+            ok(cloud, *advice[1].split())
+            b.await_connected("mqtt:old", "sources")
