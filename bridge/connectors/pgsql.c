@@ -38,7 +38,8 @@ enum { PARAMS_MAX = 256 };
     F(STRING, application_name, "mainspring", NULL, "Name of the client in pg_stat_activity.") \
     F(BOOL, auto_reconnect, "true", NULL, "No effect: a lost connection is always made again.") \
     F(RAW, prepare_statement, NULL, NULL, "No effect: the statement is the sql of each action.") \
-    F(TLS,      ssl, NULL,                NULL, "TLS settings.")
+    F(TLS, ssl, NULL, NULL,                                                                         \
+      "TLS settings. Unless it is enabled, TLS is used if the server offers it, without verification.")
 CONF_SECTION(pgsql_server, SERVER)
 
 #define ACTION(F)                                                                                         \

@@ -85,7 +85,7 @@ PGconn *pg_connect(const struct server *s, char *error, size_t error_size)
     PUT("application_name", s->application_name);
     PUT("client_encoding", "UTF8");    /* the default is the database's, which would misread our text */
     PUT("gssencmode", "disable");
-    PUT("sslmode", !secure ? "disable" : !tls->verify ? "require" : is_nameless ? "verify-ca" : "verify-full");
+    PUT("sslmode", !secure ? "prefer" : !tls->verify ? "require" : is_nameless ? "verify-ca" : "verify-full");
     PUT("sslrootcert", !secure || !tls->verify ? "" : pem.ca_file[0] ? pem.ca_file : system_authorities);
     PUT("ssl_min_protocol_version", secure && tls->limits.forbids_1_2 ? "TLSv1.3" : "TLSv1.2");
     PUT("ssl_max_protocol_version", secure && tls->limits.forbids_1_3 ? "TLSv1.2" : "");

@@ -157,12 +157,25 @@ def test_only_a_true_attribute_makes_a_superuser(directory):
 
 # ---- databases ----
 
+def asks_postgresql(db, query):
+    return STRICT + chain({
+        "mechanism": "password_based", "backend": "postgresql", "server": f"127.0.0.1:{db.port}", "database": db.database,
+        "username": db.user, "password": db.password, "query_timeout": "1m", "password_hash_algorithm": {"name": "plain"}, "query": query})
+
+
+def test_postgresql_is_reached_over_tls_if_it_offers_that():
+    db = Postgres(["SELECT 1"])
+    with db, Broker(asks_postgresql(db, "SELECT ssl::text AS password_hash FROM pg_stat_ssl WHERE pid = pg_backend_pid()")) as b:
+        assert code(b, "u", "true") == 0
+        db.stop()
+        db.command = lambda: [*Postgres.command(db), "--ssl=off"]
+        db.start()
+        eventually(lambda: code(b, "u", "false") == 0)
+
+
 @pytest.mark.slow
 def test_postgresql_is_not_asked_with_a_cut_password():
-    with Postgres(["SELECT 1"]) as db, Broker(STRICT + chain({
-            "mechanism": "password_based", "backend": "postgresql", "server": f"127.0.0.1:{db.port}", "database": db.database,
-            "username": db.user, "password": db.password, "query_timeout": "1m", "password_hash_algorithm": {"name": "plain"},
-            "query": "SELECT 'pw' AS password_hash WHERE ${password} = 'pw'"})) as b:
+    with Postgres(["SELECT 1"]) as db, Broker(asks_postgresql(db, "SELECT 'pw' AS password_hash WHERE ${password} = 'pw'")) as b:
         assert (code(b, "u", "pw"), code(b, "u", "pw\0junk")) == (0, NOT_AUTHORIZED)
 
 
