@@ -151,7 +151,7 @@ ms_optional(REDIS "Redis: authentication, authorization, connector" PACKAGE hire
 ms_optional(MONGODB "MongoDB: authentication, authorization, connector" PACKAGE libmongoc-1.0    # only its libbson is linked
     SOURCES broker/lib/db/mongodb*.c auth/backend/backend_mongodb.c bridge/connectors/mongodb/*.c)
 ms_optional(LDAP "LDAP: authentication, authorization" PACKAGE ldap
-    SOURCES auth/backend/backend_ldap.c)
+    SOURCES auth/backend/backend_ldap.c auth/backend/ldap_entries.c)
 ms_optional(KAFKA "Kafka connectors" PACKAGE rdkafka
     SOURCES bridge/connectors/*kafka*.c bridge/azure/*event_hub*.c bridge/connectors/aliases/connector_confluent_producer.c)
 ms_optional(AMQP "RabbitMQ connector" LIBRARY qpid-proton    # Debian's .pc file names a folder that does not exist

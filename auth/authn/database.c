@@ -144,8 +144,10 @@ static enum status database_open(const struct authn_place *place, void **state, 
     enum status                      st = ST_UNSUPPORTED;
 
     d->conf = conf;
-    if (conf->backend == CONF_BACKEND_LDAP)
+    if (conf->backend == CONF_BACKEND_LDAP) {
         o.bind_password = directory_bind_password(conf);
+        o.wants_groups = true;
+    }
     if (password_hash_is_available(&conf->password_hash_algorithm))
         st = backend_open(&o, place->conf, &d->backend, error, error_size);
     else

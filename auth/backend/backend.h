@@ -33,6 +33,7 @@ struct backend_options {
     const char             *question;          /* query, cmd, or the filter of ldap */
     const char             *base_dn;           /* ldap */
     const char             *bind_password;     /* ldap: a template; "": entries are read, not bound as */
+    bool                    wants_groups;      /* ldap: memberOf of a single entry includes nested groups */
     const char             *application_name;
     const char             *sentinel, *sentinel_username, *sentinel_password;
     enum conf_redis_type    redis_type;

@@ -4,7 +4,7 @@
  * A row has the attributes of an entry, and its name as "dn"; an attribute with several values is an array. With a
  * bind_password a single entry is also bound as: "bound" is then "1" or "0".
  *
- * Of several servers, all connections use the one that answered last, until it fails.
+ * Of several servers, all connections use the same one, until a bind or a search fails there.
  */
 #include <ldap.h>
 #include <openssl/err.h>
@@ -16,11 +16,10 @@
 #include <unistd.h>
 
 #include "auth/backend/backend_driver.h"
+#include "auth/backend/ldap_entries.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/client/tls_as_pem.h"
-
-enum { ENTRIES_MAX = 1000 };
 
 struct search {
     /* The question's three parts; backend.c puts them together, so that their placeholders have one order. */
@@ -28,6 +27,12 @@ struct search {
     char                **urls; /* of the servers */
     size_t                url_count;
     atomic_size_t         current_url;
+};
+
+struct connection {
+    struct ldap_reader reader;       /* its ld is NULL after a failed change of server */
+    size_t             url;
+    bool               has_answered; /* a search */
 };
 
 /* ---- the question ---- */
@@ -245,54 +250,76 @@ static LDAP *reach(struct backend *b, const char *url)
     return NULL;
 }
 
+static void unbind(LDAP *ld)
+{
+    if (ld)
+        (void)ldap_unbind_ext_s(ld, NULL, NULL);
+}
+
 static void disconnect(void *connection)
 {
-    (void)ldap_unbind_ext_s(connection, NULL, NULL);
+    struct connection *c = connection;
+
+    unbind(c->reader.ld);
+    free(c);
 }
 
-static bool is_out_of_service(int result)
+/* Does nothing if another connection has given that server up already. */
+static void give_up_server(struct search *s, size_t url)
 {
-    return result == LDAP_SERVER_DOWN || result == LDAP_CONNECT_ERROR || result == LDAP_TIMEOUT ||
-           result == LDAP_UNAVAILABLE || result == LDAP_BUSY;
+    (void)atomic_compare_exchange_strong(&s->current_url, &url, (url + 1) % s->url_count);
 }
 
-/* Binds at the first server that is in service, and returns the result of the last bind. *ld is the caller's, or NULL. */
-static int open_as(struct backend *b, const char *dn, struct view password, LDAP **ld)
+/* Binds at the first server that is in service, and returns the result of the last bind. Its ld is the caller's, or NULL. */
+static int open_as(struct backend *b, const char *dn, struct view password, struct connection *c)
 {
     struct search *s = b->prepared;
-    size_t         first = atomic_load_explicit(&s->current_url, memory_order_relaxed);
+    size_t         first = atomic_load(&s->current_url);
 
     for (size_t tried = 1;; tried++) {
         size_t i = (first + tried - 1) % s->url_count;
         int    result;
 
-        *ld = reach(b, s->urls[i]);
-        result = *ld ? bind_as(*ld, dn, password) : LDAP_PARAM_ERROR;
-        if (!is_out_of_service(result))
-            atomic_store_explicit(&s->current_url, i, memory_order_relaxed);
-        if (!is_out_of_service(result) || tried == s->url_count)
+        *c = (struct connection){ .reader.ld = reach(b, s->urls[i]), .url = i };
+        result = c->reader.ld ? bind_as(c->reader.ld, dn, password) : LDAP_PARAM_ERROR;
+        if (ldap_is_out_of_service(result))
+            give_up_server(s, i);
+        if (!ldap_is_out_of_service(result) || tried == s->url_count)
             return result;
-        disconnect(*ld);
+        unbind(c->reader.ld);
     }
+}
+
+/* Replaces what `c` has with a connection of the service account. False: it has none, and `error` says why. */
+static bool reconnect(struct backend *b, struct connection *c, char *error, size_t error_size)
+{
+    char *more = NULL;
+    int   result;
+
+    unbind(c->reader.ld);
+    result = open_as(b, b->o.username, view_of(b->o.password), c);
+    if (result == LDAP_SUCCESS)
+        return true;
+    if (!c->reader.ld) {
+        (void)snprintf(error, error_size, "server, ssl.cacertfile, ssl.certfile, ssl.keyfile or ssl.password is wrong");
+        return false;
+    }
+    (void)ldap_get_option(c->reader.ld, LDAP_OPT_DIAGNOSTIC_MESSAGE, &more);    /* of TLS, for instance */
+    (void)snprintf(error, error_size, "%s%s%s", ldap_err2string(result), more && *more ? ": " : "", more ? more : "");
+    ldap_memfree(more);
+    unbind(c->reader.ld);
+    c->reader.ld = nullptr;
+    return false;
 }
 
 static void *connect_ldap(struct backend *b, char *error, size_t error_size)
 {
-    LDAP *ld;
-    int   result = open_as(b, b->o.username, view_of(b->o.password), &ld);
-    char *more = NULL;
+    struct connection *c = mem_zalloc(sizeof(*c));
 
-    if (result == LDAP_SUCCESS)
-        return ld;
-    if (!ld) {
-        (void)snprintf(error, error_size, "server, ssl.cacertfile, ssl.certfile, ssl.keyfile or ssl.password is wrong");
-        return NULL;
-    }
-    (void)ldap_get_option(ld, LDAP_OPT_DIAGNOSTIC_MESSAGE, &more);    /* of TLS, for instance */
-    (void)snprintf(error, error_size, "%s%s%s", ldap_err2string(result), more && *more ? ": " : "", more ? more : "");
-    ldap_memfree(more);
-    disconnect(ld);
-    return NULL;
+    if (reconnect(b, c, error, error_size))
+        return c;
+    disconnect(c);
+    return nullptr;
 }
 
 /* Binds as the entry and sets its "bound". Only invalidCredentials says that the password is wrong (RFC 4511 4.1.9);
@@ -302,11 +329,10 @@ static enum status check_password(struct backend *b, json_t *row, struct view pa
     int result = LDAP_INVALID_CREDENTIALS; /* an empty password would succeed, as an anonymous bind (RFC 4513 5.1.2) */
 
     if (password.len > 0) {
-        LDAP *ld;
+        struct connection c;
 
-        result = open_as(b, json_string_value(json_object_get(row, "dn")), password, &ld);
-        if (ld)
-            disconnect(ld);
+        result = open_as(b, json_string_value(json_object_get(row, "dn")), password, &c);
+        unbind(c.reader.ld);
     }
     backend_set(row, "bound", result == LDAP_SUCCESS ? VIEW("1") : VIEW("0"));
     if (result == LDAP_SUCCESS || result == LDAP_INVALID_CREDENTIALS)
@@ -317,50 +343,67 @@ static enum status check_password(struct backend *b, json_t *row, struct view pa
 
 /* ---- answers ---- */
 
-static json_t *read_values(struct berval *const *values)
-{
-    json_t *all = json_array(), *one;
-
-    for (size_t i = 0; values && values[i]; i++)
-        (void)json_array_append_new(all, json_stringn_nocheck(values[i]->bv_val, values[i]->bv_len));
-    if (json_array_size(all) != 1)
-        return all;
-    one = json_incref(json_array_get(all, 0));
-    json_decref(all);
-    return one;
-}
-
-static json_t *read_entry(LDAP *ld, LDAPMessage *entry)
-{
-    json_t     *row = json_object();
-    BerElement *ber = NULL;
-    char       *dn = ldap_get_dn(ld, entry);
-
-    for (char *name = ldap_first_attribute(ld, entry, &ber); name; name = ldap_next_attribute(ld, entry, ber)) {
-        struct berval **values = ldap_get_values_len(ld, entry, name);
-
-        (void)json_object_set_new_nocheck(row, name, read_values(values));
-        ldap_value_free_len(values);
-        ldap_memfree(name);
-    }
-    ber_free(ber, 0);
-    backend_set(row, "dn", view_of(dn));
-    ldap_memfree(dn);
-    return row;
-}
-
 static enum status status_of(int result)
 {
     switch (result) {
-    case LDAP_SUCCESS:
-    case LDAP_NO_SUCH_OBJECT:
-    case LDAP_SIZELIMIT_EXCEEDED: return ST_OK;
+    case LDAP_SUCCESS:            return ST_OK;
     case LDAP_TIMEOUT:
     case LDAP_TIMELIMIT_EXCEEDED: return ST_AGAIN;
     case LDAP_SERVER_DOWN:
     case LDAP_UNAVAILABLE:        return ST_CLOSED;
     default:                      return ST_INVALID;
     }
+}
+
+/* *rows is written only with LDAP_SUCCESS. */
+static int search_once(const struct backend *b, struct connection *c, const char *base, const char *filter,
+                       uint64_t deadline_ms, json_t **rows)
+{
+    json_t *found = json_array();
+    int     result;
+
+    c->reader.deadline_ms = deadline_ms;
+    result = ldap_entries_search(&c->reader, base, filter, found);
+    if (result == LDAP_SUCCESS && b->o.wants_groups && json_array_size(found) == 1)
+        result = ldap_entries_add_nested_groups(&c->reader, json_array_get(found, 0));
+    if (result != LDAP_SUCCESS) {
+        json_decref(found);
+        return result;
+    }
+    c->has_answered = true;
+    *rows = found;
+    return result;
+}
+
+/* A server may close a connection that has been idle, which is no failure of that server. */
+static bool has_server_failed(const struct connection *c, int result)
+{
+    return ldap_is_out_of_service(result) && !(result == LDAP_SERVER_DOWN && c->has_answered);
+}
+
+/* If the server fails and there is another, the search is repeated there, with a timeout of its own. */
+static enum status search_with_failover(struct backend *b, struct connection *c, const char *base, const char *filter,
+                                        uint64_t deadline_ms, json_t **rows, char *error, size_t error_size)
+{
+    struct search *s = b->prepared;
+    int            result;
+
+    for (bool is_repeat = false;; is_repeat = true) {
+        if (is_repeat || c->url != atomic_load(&s->current_url)) {
+            if (!reconnect(b, c, error, error_size))
+                return ST_IO;
+            deadline_ms = clock_monotonic_ms() + b->o.query_timeout_ms;
+        }
+        result = search_once(b, c, base, filter, deadline_ms, rows);
+        if (s->url_count == 1 || !has_server_failed(c, result))
+            break;
+        give_up_server(s, c->url);
+        if (is_repeat)
+            break;
+    }
+    if (result != LDAP_SUCCESS)
+        (void)snprintf(error, error_size, "%s", ldap_err2string(result));
+    return status_of(result);
 }
 
 static enum status ask(struct backend *b, void *connection, const struct backend_request *r, uint64_t deadline_ms,
@@ -372,24 +415,10 @@ static enum status ask(struct backend *b, void *connection, const struct backend
     const char           *base = render(s->base, name_value, &values, &texts[0]).p;
     const char           *filter = render(s->filter, filter_value, &values, &texts[1]).p;
     struct view           password = render(s->bind_password, backend_next_value, &values, &texts[2]);
-    struct timeval        limit = span(max_u64(deadline_ms - min_u64(clock_monotonic_ms(), deadline_ms), 1));
-    LDAPMessage          *found = NULL;
-    char  all[] = LDAP_ALL_USER_ATTRIBUTES, groups[] = "memberOf"; /* OpenLDAP sends that only on request */
-    char *attributes[] = { all, groups, NULL };
-    int   result = ldap_search_ext_s(connection, base, LDAP_SCOPE_SUBTREE, filter, attributes, 0, NULL, NULL, &limit,
-                                     ENTRIES_MAX, &found);
-    enum status st = status_of(result);
+    enum status           st = search_with_failover(b, connection, base, filter, deadline_ms, rows, error, error_size);
 
-    if (st == ST_OK) {
-        *rows = json_array();
-        for (LDAPMessage *e = ldap_first_entry(connection, found); e; e = ldap_next_entry(connection, e))
-            (void)json_array_append_new(*rows, read_entry(connection, e));
-        if (b->o.bind_password[0] && json_array_size(*rows) == 1)
-            st = check_password(b, json_array_get(*rows, 0), password, error, error_size);
-    } else {
-        (void)snprintf(error, error_size, "%s", ldap_err2string(result));
-    }
-    (void)ldap_msgfree(found);
+    if (st == ST_OK && b->o.bind_password[0] && json_array_size(*rows) == 1)
+        st = check_password(b, json_array_get(*rows, 0), password, error, error_size);
     OPENSSL_cleanse(texts[2].data, texts[2].capacity);
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         buffer_fini(&texts[i]);

@@ -21,6 +21,17 @@ class Directory(Ldap):
     overlays = "moduleload memberof\noverlay memberof\n"
 
 
+class StalledSearches(Gate):
+    """With `stalls`, binds pass, and the searches for a user are dropped."""
+    stalls, stalled = False, 0
+
+    def rewrite(self, data, is_request):
+        if not (self.stalls and is_request and b"memberOf" in data):
+            return data
+        self.stalled += 1
+        return b""
+
+
 @pytest.fixture(scope="module")
 def directory():
     def person(name):
@@ -70,3 +81,58 @@ def test_the_next_server_is_used_when_one_does_not_answer(directory):
         servers = f'server = "127.0.0.1:{silent.getsockname()[1]}, 127.0.0.1:{directory.port}"'
         with Broker(settings(directory, servers, "3s")) as b:
             assert may_publish(b, "anna", "line/start")
+
+
+@pytest.mark.parametrize("is_in_use", [False, True])
+def test_the_next_server_is_used_when_one_binds_but_does_not_search(directory, is_in_use):
+    with StalledSearches(directory.port) as first:
+        with Broker(settings(directory, f'server = "127.0.0.1:{first.port}, 127.0.0.1:{directory.port}"', "3s")) as b:
+            assert not is_in_use or may_publish(b, "anna", "line/start")
+            first.stalls = True
+            assert may_publish(b, "carl", "line/start") and may_publish(b, "anna", "line/start")
+            assert first.stalled == 1
+
+
+def group(name, *members):
+    return "\n".join([f"dn: cn={name},dc=test", "objectClass: groupOfNames", f"cn: {name}", *(f"member: {m},dc=test" for m in members)])
+
+
+class RangedDirectory(Ldap):
+    """An entry stores the ranges in which Active Directory sends a long attribute."""
+    definitions = "attributeoptions range=\nattributetype ( 1.2.840.113556.1.2.102 NAME 'memberOf' SUP distinguishedName )\n"
+
+
+class OpenRanges(Gate):
+    """slapd refuses the * that stands for the end of the values."""
+
+    def rewrite(self, data, is_request):
+        if is_request:
+            return data.replace(b"range=1-*", b"range=1-1").replace(b"range=2-*", b"range=2-2").replace(b"range=3-*", b"range=3-3")
+        return data.replace(b"range=3-3", b"range=3-*")
+
+
+class ActiveDirectory(RangedDirectory):
+    def prepare(self):
+        (self.folder / "root.ldif").write_text("dn:\nsupportedCapabilities: 1.2.840.113556.1.4.800\n")
+        self.definitions += ("attributetype ( 1.2.840.113556.1.4.1417 NAME 'supportedCapabilities' SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )\n"
+                             f"rootDSE {self.folder}/root.ldif\n")
+        super().prepare()
+
+
+@pytest.mark.parametrize("product", [ActiveDirectory, RangedDirectory])
+def test_nested_groups_count_in_active_directory_and_ranges_are_read_to_their_end(product):
+    def person(name, *member_of):
+        return "\n".join([f"dn: uid={name},dc=test", "objectClass: account", "objectClass: extensibleObject", f"uid: {name}", "userPassword: pw",
+                          *(f"memberOf{option}: cn={cn},dc=test" for option, cn in member_of)])
+
+    entries = [person("shift", ("", "Shift (A)")), person("visitor", ("", "Shift (A)"), ("", "Visitors")),
+               person("many", (";range=0-1", "One"), (";range=0-1", "Operators"), (";range=2-2", "Two"), (";range=3-3", "Guests")),
+               person("cut", (";range=0-0", "Operators")),
+               group("Shift (A)", "uid=shift", "uid=visitor", "cn=Hall"), group("Hall", "cn=Shift (A)"), group("Operators", "cn=Hall"),
+               group("Guests", "cn=Visitors")]
+    with product(entries) as server, OpenRanges(server.port) as gate, Broker(settings(server, f'server = "127.0.0.1:{gate.port}"')) as b:
+        allowed = {name: [t for t in ("line/start", "line/stop") if may_publish(b, name, t)] for name in ("shift", "visitor", "many")}
+        nested = {"shift": ["line/start", "line/stop"], "visitor": ["line/start"]} if product is ActiveDirectory else {"shift": [], "visitor": []}
+        assert allowed == nested | {"many": ["line/start"]}
+        with Client(b.port()) as c:
+            assert c.connect("cut", username="cut", password="pw").code >= 0x80    # the rest may have a group that denies

@@ -73,10 +73,15 @@ class Gate:
         if not is_request and size >= self.slow_answers[0]:
             time.sleep(self.slow_answers[1])
 
+    def rewrite(self, data, is_request):
+        """For subclasses: the bytes that pass."""
+        return data
+
     def _pass(self, source, sink, request, is_request):
         before = b""
         try:
             while data := source.recv(65536):
+                data = self.rewrite(data, is_request)
                 if self.slow_answers:
                     self._delay_answer(request, data, is_request)
                 if self.unbearable and self.unbearable in before + data:
