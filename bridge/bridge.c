@@ -262,8 +262,9 @@ static void fill_report(void *arg, const char *id, struct rule_counters *c)
     struct rule_report *r = arg;
 
     if (!r->json && strcmp(id, r->id) == 0)
-        r->json = json_pack("{s:o, s:o, s:o}", "metrics", rule_counters_json(c), "failures",
-                            rule_failures_json(&c->failures), "drops", rule_failures_json(&c->drops));
+        r->json = json_pack("{s:o, s:o, s:o, s:o}", "metrics", rule_counters_json(c), "failures",
+                            rule_failures_json(&c->failures), "drops", rule_failures_json(&c->drops), "mismatches",
+                            rule_failures_json(&c->mismatches));
 }
 
 json_t *bridge_rule_report(const char *id)
@@ -271,7 +272,7 @@ json_t *bridge_rule_report(const char *id)
     struct rule_report r = { .id = id };
 
     rules_each(fill_report, &r);
-    return r.json ? r.json : json_pack("{s:{}, s:[], s:[]}", "metrics", "failures", "drops");
+    return r.json ? r.json : json_pack("{s:{}, s:[], s:[], s:[]}", "metrics", "failures", "drops", "mismatches");
 }
 
 struct reset {

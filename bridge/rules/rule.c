@@ -250,6 +250,8 @@ void rules_load(const struct conf *conf)
         r->counters = old ? rule_counters_ref(old->counters) : rule_counters_new();
         if (!runs)
             continue;
+        if (!old || old->sql != r->sql)
+            rule_counters_observe(r->counters, r->sql);
         if (sql_is_slow(r->sql))
             slow_rules_open();
         if (sql_is_stateful(r->sql))

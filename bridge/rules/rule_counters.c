@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "bridge/sql/sql.h"
 #include "broker/lib/base/mem.h"
 
 _Thread_local unsigned rule_own_slot;
@@ -42,6 +43,7 @@ struct rule_counters *rule_counters_new(void)
     atomic_init(&c->refs, 1);
     rule_failures_init(&c->failures);
     rule_failures_init(&c->drops);
+    rule_failures_init(&c->mismatches);
     return c;
 }
 
@@ -57,6 +59,7 @@ void rule_counters_unref(struct rule_counters *c)
         return;
     rule_failures_fini(&c->failures);
     rule_failures_fini(&c->drops);
+    rule_failures_fini(&c->mismatches);
     free(c);
 }
 
@@ -65,6 +68,26 @@ void rule_count_skipped(struct rule_counters *c, const char *reason)
     rule_count(c, RULE_MATCHED);
     rule_count(c, RULE_FAILED_EXCEPTION);
     (void)rule_failures_count(&c->failures, reason);
+}
+
+static void count_mismatch(void *counters, struct view value)
+{
+    static const char     reason[] = "a value that is no number was compared with one";
+    struct rule_counters *c = counters;
+
+    rule_count(c, RULE_MISMATCHES);
+    (void)rule_failures_count(&c->mismatches, reason);
+    rule_failures_show(&c->mismatches, reason, value);
+}
+
+static void release_counters(void *counters)
+{
+    rule_counters_unref(counters);
+}
+
+void rule_counters_observe(struct rule_counters *c, struct sql *s)
+{
+    sql_observe(s, (struct sql_observer){ count_mismatch, release_counters, rule_counters_ref(c) });
 }
 
 void rule_counters_sample(struct rule_counters *c)
@@ -79,6 +102,7 @@ void rule_counters_reset(struct rule_counters *c)
     pace_reset(&c->matched);
     rule_failures_reset(&c->failures);
     rule_failures_reset(&c->drops);
+    rule_failures_reset(&c->mismatches);
 }
 
 json_t *rule_counters_json(const struct rule_counters *c)
@@ -102,6 +126,7 @@ json_t *rule_counters_json(const struct rule_counters *c)
         { "windows.dropped.late", sum(c, RULE_WINDOWS_LATE) },
         { "windows.dropped.full", sum(c, RULE_WINDOWS_FULL) },
         { "results.incomplete", sum(c, RULE_RESULTS_INCOMPLETE) },
+        { "mismatches", sum(c, RULE_MISMATCHES) },
         { "state.bytes", atomic_load(&c->state_bytes) },
         { "state.max_bytes", atomic_load(&c->state_max_bytes) },
         { "state.clock_bytes", atomic_load(&c->clock_bytes) },

@@ -23,6 +23,7 @@ enum rule_counter {
     RULE_WINDOWS_LATE,    /* messages that a rule with state left out */
     RULE_WINDOWS_FULL,
     RULE_RESULTS_INCOMPLETE,
+    RULE_MISMATCHES,    /* comparisons of a number with something that is none */
     RULE_COUNTERS
 };
 
@@ -47,6 +48,7 @@ struct rule_counters {
     struct pace      matched;
     struct rule_failures failures;
     struct rule_failures drops;    /* of a rule with state: one reason for each topic */
+    struct rule_failures mismatches;    /* one reason, with the last value */
     atomic_ullong        state_bytes, state_max_bytes, clock_bytes;    /* 0 but on the rule's owner */
     atomic_ullong        advances; /* likewise: rows that have moved its time forward */
     atomic_ullong        computed_results, failed_results; /* of a rule with state, as in struct engine_output */
@@ -75,6 +77,9 @@ static inline void rule_count(struct rule_counters *c, enum rule_counter which)
 
 /* Counts a failure of a rule that selected an event and could not run. */
 void rule_count_skipped(struct rule_counters *c, const char *reason);
+/* Makes the statement count its mismatches here. It keeps a reference. */
+struct sql;
+void rule_counters_observe(struct rule_counters *c, struct sql *s);
 /* Since the rule was made, whatever was reset. */
 uint64_t rule_counters_total(const struct rule_counters *c, enum rule_counter which);
 

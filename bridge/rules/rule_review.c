@@ -163,7 +163,7 @@ void rule_review(const struct sql *s, const struct conf *conf, finding_fn *fn, v
 
     if (review_topics(&r, s) && !sql_check_names(s, is_message_column, text, sizeof(text)))
         report_finding(&r, sql_is_stateful(s) ? FINDING_CANNOT_WORK : FINDING_PROBABLY_WRONG, "%s", text);
-    if (sql_compares_with_null(s))
+    if (sql_compares_with_null(s, conf ? strcmp(conf->rule_engine.sql_dialect, "standard") == 0 : sql_is_standard()))
         report_finding(&r, FINDING_PROBABLY_WRONG,
                        "a comparison with NULL is never true; write IS NULL or IS NOT NULL");
     sql_each_need(s, review_need, &r);

@@ -328,7 +328,7 @@ bool rule_preview(const struct rule *r, struct rule_event *event, sql_result_fn 
     if (r->input || sql_is_slow(r->sql) || sql_keeps_state(r->sql) || running.at_work.count == RULE_DEPTH)
         return false;
     event->rule_id = r->id;
-    (void)sql_run(r->sql, eval_take(EVAL_BYTES + 16 * rule_event_input_bytes(event)), &in, fn, arg);
+    (void)sql_try(r->sql, eval_take(EVAL_BYTES + 16 * rule_event_input_bytes(event)), &in, fn, arg);
     running.at_work.count--;
     return true;
 }

@@ -45,6 +45,15 @@ void sql_free(struct sql *s);
 /* Another reference; sql_free() gives one up. */
 struct sql *sql_ref(struct sql *s);
 
+/* Learns of each text or boolean that a run of the statement compares with a number, and that is none. Thread: any. */
+struct sql_observer {
+    void (*on_mismatch)(void *arg, struct view value);
+    void (*release)(void *arg);    /* when the statement is freed */
+    void *arg;
+};
+/* At most once, before the statement is shared or run. */
+void sql_observe(struct sql *s, struct sql_observer observer);
+
 /* It calls a function that waits for others: jq(), a schema registry. Not for workers; the thread is known to qsbr.h. */
 bool sql_is_slow(const struct sql *s);
 /* It reads or changes values that outlive an evaluation: kv_store_put() and the like. */
@@ -61,7 +70,7 @@ typedef void sql_result_fn(void *arg, struct eval *e, const struct value *select
 
 /* SQL_FAILED: the evaluation's error says why. Results may have been given before that only by FOREACH. */
 enum sql_outcome sql_run(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg);
-/* As sql_run(), but a FOREACH whose WHERE holds has passed even if no item gave a result. */
+/* As sql_run(), but a FOREACH whose WHERE holds has passed even if no item gave a result, and the observer learns nothing. */
 enum sql_outcome sql_try(const struct sql *s, struct eval *e, struct sql_input *in, sql_result_fn *result, void *arg);
 bool             sql_is_foreach(const struct sql *s);
 /* Whether the results of a FOREACH may each have a copy of a large part of the message. */
@@ -104,8 +113,10 @@ struct view sql_lookup_table(const struct sql *s, size_t i);
 MUST_USE bool sql_check_names(const struct sql *s, bool (*is_column)(struct view), char *error, size_t size);
 /* False: no result of the statement has a value under this dotted path. */
 MUST_USE bool sql_may_select(const struct sql *s, struct view path, bool (*is_column)(struct view));
-/* It has three-valued logic and writes `x = NULL` or the like, which is never true. */
-bool sql_compares_with_null(const struct sql *s);
+/* In that dialect it has three-valued logic, and it writes `x = NULL` or the like, which is never true. */
+bool sql_compares_with_null(const struct sql *s, bool is_standard);
+/* Its result's `timestamp` or `publish_received_at` is something other than one of these two columns. */
+bool sql_has_own_time(const struct sql *s);
 /* It has a LEFT JOIN, and a condition on that table which null would pass under EMQX's two-valued logic. */
 bool sql_drops_unmatched_rows(const struct sql *s);
 /* What the statement names outside itself; a name may come several times. `column`: of the table `name`. */

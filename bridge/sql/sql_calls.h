@@ -12,3 +12,5 @@ bool sql_calls(const struct sql *s, const char *function);
 bool sql_names_column(const struct sql *s, const char *column);
 /* What in the statement gives other results in the standard dialect than in EMQX's, and may be meant; NULL: nothing. */
 const char *sql_emqx_dependency(const struct sql *s);
+/* Appends what may give other results in the standard dialect than it did in release 0.8.0; nothing if there is none. */
+void sql_describe_upgrade(const struct sql *s, struct buffer *out);

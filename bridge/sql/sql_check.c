@@ -7,7 +7,7 @@
 struct name_check {
     const struct sql *sql;
     bool (*is_column)(struct view name);
-    const struct step *unknown;
+    const struct sql_node *unknown;
 };
 
 /* ---- names ---- */
@@ -38,7 +38,7 @@ static void check_node(struct name_check *c, const struct sql_node *n)
     if (!n || c->unknown)
         return;
     if (n->type == NODE_PATH && !can_have_value(c, n->path))
-        c->unknown = n->path;
+        c->unknown = n;
     for (const struct sql_node *arg = n->args; arg; arg = arg->next)
         check_node(c, arg);
 }
@@ -102,9 +102,13 @@ bool sql_check_names(const struct sql *s, bool (*is_column)(struct view), char *
         return false;
     }
     check_message_names(&c);
-    if (c.unknown)
+    if (c.unknown && c.unknown->is_quoted && !c.unknown->path->next)
+        (void)snprintf(error, size,
+                       "a message has no column %.*s; write '%.*s' for text, because double quotes name a column",
+                       VIEW_ARG(c.unknown->path->key), VIEW_ARG(c.unknown->path->key));
+    else if (c.unknown)
         (void)snprintf(error, size, "a message has no column %.*s; write payload.%.*s for a field%s",
-                       VIEW_ARG(c.unknown->key), VIEW_ARG(c.unknown->key),
+                       VIEW_ARG(c.unknown->path->key), VIEW_ARG(c.unknown->path->key),
                        sql_has_window(s) ? ", and use an alias only in SELECT or HAVING" : "");
     return !c.unknown;
 }
@@ -144,9 +148,9 @@ bool sql_drops_unmatched_rows(const struct sql *s)
     return false;
 }
 
-bool sql_compares_with_null(const struct sql *s)
+bool sql_compares_with_null(const struct sql *s, bool is_standard)
 {
-    if (!s->is_stateful && !s->tables)
+    if (!is_standard && !s->is_stateful && !s->tables)
         return false;
     for (const struct sql_node *n = s->newest; n; n = n->older) {
         if (n->type == NODE_COMPARE && (is_null_literal(s, n->args) || is_null_literal(s, n->args->next)))
@@ -172,8 +176,10 @@ const char *sql_emqx_dependency(const struct sql *s)
             return "the text 'undefined' for a missing value";
         if (n->type == NODE_NOT && !s->is_stateful && !s->tables && has_order_comparison(n))
             return "NOT before < or >, which a missing value passes,";
+        if (node_keeps_empty_fields(n))
+            return "split() that drops empty fields";
     }
-    return NULL;
+    return !s->is_stateful && !s->tables && sql_compares_with_null(s, true) ? "a comparison with null" : NULL;
 }
 
 bool sql_calls(const struct sql *s, const char *function)
@@ -251,6 +257,25 @@ bool sql_may_select(const struct sql *s, struct view path, bool (*is_column)(str
             return true;
     }
     return !fields || (s->is_stateful && is_mark);
+}
+
+static bool is_time_column(const struct step *path)
+{
+    return !path->next && (view_eq(path->key, VIEW("timestamp")) || view_eq(path->key, VIEW("publish_received_at")));
+}
+
+static bool sets_time(const struct field *f)
+{
+    for (; f; f = f->next) {
+        if (f->named && is_time_column(f->name) && !(f->value->type == NODE_PATH && is_time_column(f->value->path)))
+            return true;
+    }
+    return false;
+}
+
+bool sql_has_own_time(const struct sql *s)
+{
+    return sets_time(s->fields) || sets_time(s->output);
 }
 
 static bool reads_message(const struct sql *s, const struct field *item, const struct sql_node *n)

@@ -16,10 +16,10 @@ static bool is_unknown(struct eval *e, const struct value *v)
     return UNLIKELY(value_is_none(v)) && (run_of(e)->has_nulls || run_of(e)->is_standard);
 }
 
-/* A plain statement tests for equality as EMQX does, in both dialects: `payload.gap = true` is false without the member. */
-static bool is_unknown_to_equality(struct eval *e, const struct value *v)
+/* Without history or a lookup table, `payload.gap = true` is false for a missing member, so that rules can write flags. */
+static bool is_flag_test(struct eval *e, const struct sql_node *operand)
 {
-    return UNLIKELY(value_is_none(v)) && run_of(e)->has_nulls;
+    return !run_of(e)->has_nulls && node_is_boolean(operand);
 }
 
 /* What null() gives, so that is_null() and coalesce() see it in a plain statement too. */
@@ -161,26 +161,35 @@ static bool is_word(const struct value *v)
     return v->type == VALUE_BOOL || v->type == VALUE_NULL;
 }
 
-/* Text beside a number is read as one. */
-static bool number_of(struct eval *e, const struct value *v, struct value *out)
+/* Text counts as a number if it reads as one, because many devices send their readings so. False: it is neither. */
+static bool as_number(const struct eval *e, const struct value *v, struct value *out)
 {
     double real;
 
-    *out = *v;
-    if (v->type != VALUE_STRING || integer_read(v->string, out))
-        return true;
-    if (!text_is_number(v->string, &real))
-        return eval_fail(e, "\"%.*s\" is compared with a number and is none", (int)min_size(v->string.len, 40),
-                         v->string.p);
-    *out = value_float(real);
-    return true;
+    if (v->type != VALUE_STRING) {
+        *out = *v;
+        return value_is_number(v);
+    }
+    return integer_read(number_text(e, v->string), out) ||
+           (text_is_number(number_text(e, v->string), &real) && give_float(real, out));
+}
+
+static bool number_of(struct eval *e, const struct value *v, struct value *out)
+{
+    return as_number(e, v, out) || eval_fail(e, "\"%.*s\" is compared with a number and is none",
+                                             (int)min_size(v->string.len, 40), v->string.p);
+}
+
+static bool are_text_and_number(const struct value *a, const struct value *b)
+{
+    return (value_is_number(a) && b->type == VALUE_STRING) || (a->type == VALUE_STRING && value_is_number(b));
 }
 
 bool value_compare(struct eval *e, const struct value *a, const struct value *b, int *order)
 {
     struct value x, y;
 
-    if ((value_is_number(a) && b->type == VALUE_STRING) || (a->type == VALUE_STRING && value_is_number(b))) {
+    if (are_text_and_number(a, b)) {
         if (!number_of(e, a, &x) || !number_of(e, b, &y))
             return false;
         *order = order_of_numbers(&x, &y);
@@ -194,26 +203,24 @@ bool value_compare(struct eval *e, const struct value *a, const struct value *b,
     return true;
 }
 
-/* Text counts as a number if it reads as one, because many devices send their readings so. */
-static bool are_ordered(const struct value *a, const struct value *b)
+/* Values of different types give no match and no failure, because one rule often covers tags of several types. */
+static bool give_mismatch(struct eval *e, const struct value *a, const struct value *b, struct value *out)
 {
-    const struct value *other = value_is_number(a) ? b : a;
-    double              unused;
+    const struct sql_observer *observer = run_of(e)->observer;
+    const struct value        *other = value_is_number(a) ? b : a;
 
-    if (!value_is_number(a) && !value_is_number(b))
-        return a->type == b->type && a->type != VALUE_MAP && !value_is_none(a);
-    return value_is_number(other) || (other->type == VALUE_STRING && text_is_number(other->string, &unused));
+    if (observer && value_is_number(a) != value_is_number(b) &&
+        (other->type == VALUE_STRING || other->type == VALUE_BOOL))
+        observer->on_mismatch(observer->arg, word_of(other));
+    return give_null(out);
 }
 
-static bool compare(struct eval *e, enum comparison how, const struct value *a, const struct value *b,
-                    struct value *out)
+/* As in EMQX. */
+static bool compare_any(struct eval *e, enum comparison how, const struct value *a, const struct value *b,
+                        struct value *out)
 {
     int order;
 
-    if (is_unknown_to_equality(e, a) || is_unknown_to_equality(e, b))
-        return give_null(out);
-    if (run_of(e)->is_standard && comparison_is_order(how) && !are_ordered(a, b))
-        return give_null(out);
     if (how == CMP_TOPIC) {
         struct view topic, filter;
 
@@ -234,12 +241,36 @@ static bool compare(struct eval *e, enum comparison how, const struct value *a, 
     }
 }
 
-/* For IN and CASE. In EMQX they convert nothing, so that 1 is not 1.0. */
-static bool is_match(struct eval *e, const struct value *a, const struct value *b)
+/* Two texts are equal only as texts, because '007' and '7' may be the names of two parts. */
+static bool compare(struct eval *e, enum comparison how, const struct value *a, const struct value *b,
+                    struct value *out)
 {
-    if (UNLIKELY(run_of(e)->has_nulls) && value_is_number(a) && value_is_number(b))
-        return order_of_numbers(a, b) == 0;
-    return !is_unknown_to_equality(e, a) && value_same(a, b);
+    struct value x, y;
+
+    if (is_unknown(e, a) || is_unknown(e, b))
+        return give_null(out);
+    if (!run_of(e)->is_standard || how == CMP_TOPIC || !(comparison_is_order(how) || are_text_and_number(a, b)))
+        return compare_any(e, how, a, b, out);
+    if (as_number(e, a, &x) && as_number(e, b, &y))
+        return compare_any(e, how, &x, &y, out);
+    return a->type == b->type && a->type != VALUE_MAP ? compare_any(e, how, a, b, out) : give_mismatch(e, a, b, out);
+}
+
+enum match { MATCH_DIFFERENT, MATCH_EQUAL, MATCH_NOT_A_NUMBER };
+
+/* For IN and CASE. In EMQX they convert nothing, so that 1 is not 1.0. */
+static enum match match_of(struct eval *e, const struct value *a, const struct value *b)
+{
+    const struct run *run = run_of(e);
+    struct value      x, y;
+
+    if ((run->is_standard || run->has_nulls) && value_is_number(a) && value_is_number(b))
+        return order_of_numbers(a, b) == 0 ? MATCH_EQUAL : MATCH_DIFFERENT;
+    if (!run->is_standard || !are_text_and_number(a, b))
+        return !is_unknown(e, a) && value_same(a, b) ? MATCH_EQUAL : MATCH_DIFFERENT;
+    if (!as_number(e, a, &x) || !as_number(e, b, &y))
+        return MATCH_NOT_A_NUMBER;
+    return order_of_numbers(&x, &y) == 0 ? MATCH_EQUAL : MATCH_DIFFERENT;
 }
 
 /* ---- arithmetic ---- */
@@ -425,21 +456,28 @@ static bool eval_arguments(struct eval *e, const struct sql_node *n, struct valu
     return true;
 }
 
+/* A list may mix types, as (0, 'off') does. A value is a mismatch only if it can be compared with no item. */
 static bool eval_in(struct eval *e, const struct sql_node *n, struct value *out)
 {
-    struct value what, other;
-    bool         has_unknown = false;
+    struct value what, other = undefined;
+    bool         is_open = false, is_comparable = false;
 
     if (!node_eval(e, n->args, &what))
         return false;
     for (const struct sql_node *arg = n->args->next; arg; arg = arg->next) {
+        enum match match;
+
         if (!node_eval(e, arg, &other))
             return false;
-        if (is_match(e, &what, &other))
+        match = match_of(e, &what, &other);
+        if (match == MATCH_EQUAL)
             return give_bool(true, out);
-        has_unknown |= is_unknown_to_equality(e, &other);
+        is_comparable |= match == MATCH_DIFFERENT;
+        is_open |= (is_unknown(e, &what) || is_unknown(e, &other)) && !is_flag_test(e, arg);
     }
-    return has_unknown || is_unknown_to_equality(e, &what) ? give_null(out) : give_bool(false, out);
+    if (!is_comparable)
+        return give_mismatch(e, &what, &other, out);
+    return is_open ? give_null(out) : give_bool(false, out);
 }
 
 /* ---- calls ---- */
@@ -466,13 +504,20 @@ static bool has_large_argument(const struct call *c)
     return false;
 }
 
-static bool has_unknown_argument(struct eval *e, const struct call *c)
+static bool has_unknown(struct eval *e, const struct value *values, size_t count)
 {
-    for (size_t i = 0; c->args && i < c->count; i++) {
-        if (is_unknown(e, &c->args[i]))
+    for (size_t i = 0; values && i < count; i++) {
+        if (is_unknown(e, &values[i]))
             return true;
     }
     return false;
+}
+
+static bool is_unknown_call(struct eval *e, const struct sql_node *n, const struct call *c)
+{
+    if (n->null_rule == NULL_IN_LIST_TOO && run_of(e)->is_standard && c->count == 1 && c->args[0].type == VALUE_LIST)
+        return has_unknown(e, c->args[0].items, c->args[0].count);
+    return n->null_rule != NULL_IS_TAKEN && has_unknown(e, c->args, c->count);
 }
 
 static bool eval_call(struct eval *e, const struct sql_node *n, struct value *out)
@@ -483,11 +528,11 @@ static bool eval_call(struct eval *e, const struct sql_node *n, struct value *ou
         return false;
     if (has_large_argument(&c) && !run_check_clock(e))
         return false;
-    if (UNLIKELY(run_of(e)->has_nulls) && has_unknown_argument(e, &c) && !function_takes_null(n->function))
-        return give_null(out);
+    if (is_unknown_call(e, n, &c))
+        return give_unknown(e, out);
     if (LIKELY(n->function->fn(e, &c, out)))
         return value_check_limits(e, out);
-    return has_unknown_argument(e, &c) && eval_recover(e) && give_unknown(e, out);
+    return has_unknown(e, c.args, c.count) && eval_recover(e) && give_unknown(e, out);
 }
 
 /* ---- conditions ---- */
@@ -509,7 +554,7 @@ static bool eval_case(struct eval *e, const struct sql_node *n, struct value *ou
         if (n->has_operand) {
             if (!node_eval(e, arg, &when))
                 return false;
-            truth = is_match(e, &operand, &when);
+            truth = match_of(e, &operand, &when) == MATCH_EQUAL;
         } else if (!node_test(e, arg, &truth)) {
             return false;
         }
@@ -595,7 +640,7 @@ static bool eval_like(struct eval *e, const struct sql_node *n, struct value *ou
         return false;
     for (size_t i = 0; i < n->count; i++) {
         if (value_is_none(&args[i]))
-            return is_unknown_to_equality(e, &args[i]) ? give_null(out) : give_bool(false, out);
+            return is_unknown(e, &args[i]) ? give_null(out) : give_bool(false, out);
         if (!value_to_string(e, &args[i], &texts[i]))
             return false;
     }
@@ -612,24 +657,22 @@ static bool joins_quoted_text(const struct sql_node *n)
     return n->type == NODE_CONSTANT && n->constant.type == VALUE_STRING;
 }
 
-/* In the standard dialect, text beside a number counts in arithmetic as it does in a comparison. */
-static bool has_number_as_text(struct eval *e, const struct sql_node *n, const struct value *a, const struct value *b)
-{
-    bool is_mixed = (a->type == VALUE_STRING) != (b->type == VALUE_STRING);
-
-    return UNLIKELY(is_mixed) && run_of(e)->is_standard && are_ordered(a, b) && !joins_quoted_text(n);
-}
-
 static bool eval_two(struct eval *e, const struct sql_node *n, struct value *out)
 {
     struct value a, b, x, y;
 
     if (!node_eval(e, n->args, &a) || !node_eval(e, n->args->next, &b))
         return false;
-    if (n->type == NODE_COMPARE)
+    if (n->type == NODE_COMPARE) {
+        if ((n->compare == CMP_EQ || n->compare == CMP_NE) &&
+            (is_flag_test(e, n->args) || is_flag_test(e, n->args->next)))
+            return compare_any(e, n->compare, &a, &b, out);
         return compare(e, n->compare, &a, &b, out);
-    if (has_number_as_text(e, n, &a, &b))
-        return number_of(e, &a, &x) && number_of(e, &b, &y) && calculate(e, n->type, &x, &y, out);
+    }
+    /* In the standard dialect, text beside a number counts in arithmetic as it does in a comparison. */
+    if (UNLIKELY(are_text_and_number(&a, &b)) && run_of(e)->is_standard && !joins_quoted_text(n) &&
+        as_number(e, &a, &x) && as_number(e, &b, &y))
+        return calculate(e, n->type, &x, &y, out);
     return calculate(e, n->type, &a, &b, out);
 }
 

@@ -1,5 +1,6 @@
 /* sql_fn_convert.c - functions of rules from one type to another, and that ask for a type. */
 #include <ctype.h>
+#include <float.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -29,12 +30,27 @@ static bool give_text(struct eval *e, struct view text, struct value *out)
     return text_add(e, text) && text_keep(e, out);
 }
 
+/* With an exponent where ten decimals are too few. A float thus never has 19 digits in a row, by which rules find large integers. */
+static struct view small_float(double d, char *text, size_t size)
+{
+    struct view written = short_float(d, 10, text, size);
+
+    text[written.len] = '\0';
+    for (int decimals = 0; decimals < DBL_DECIMAL_DIG && strtod(text, nullptr) != d; decimals++)
+        (void)snprintf(text, size, "%.*e", decimals, d);
+    return view_of(text);
+}
+
+/* EMQX rounds a float to ten decimals. */
 FN(str)
 {
-    char text[400];
+    const struct value *v = &c->args[0];
+    char                text[400];
 
-    if (c->args[0].type == VALUE_FLOAT && !value_is_long(&c->args[0]))
-        return give_text(e, short_float(c->args[0].real, 10, text, sizeof(text)), out);
+    if (v->type == VALUE_FLOAT && !value_is_long(v) && !e->is_strict)
+        return give_text(e, short_float(v->real, 10, text, sizeof(text)), out);
+    if (v->type == VALUE_FLOAT && fabs(v->real) < 0.01)
+        return give_text(e, small_float(v->real, text, sizeof(text)), out);
     text_begin(e);
     return text_add_value(e, &c->args[0]) && text_keep(e, out);
 }
@@ -111,7 +127,7 @@ FN(int)
     double d;
 
     *out = c->args[0];
-    if (value_is_integer(out) || (out->type == VALUE_STRING && integer_read(c->args[0].string, out)))
+    if (value_is_integer(out) || (out->type == VALUE_STRING && integer_read(number_text(e, c->args[0].string), out)))
         return true;
     if (out->type == VALUE_BOOL)
         return give_int(c->args[0].truth, out);
@@ -274,14 +290,18 @@ static bool first_of(struct eval *e, const struct call *c, bool not_empty, struc
     bool                one_list = c->count == 1 && c->args[0].type == VALUE_LIST;
     const struct value *all = one_list ? c->args[0].items : c->args;
     size_t              count = one_list ? c->args[0].count : c->count;
+    bool                has_null = false;    /* is_null() tells it from a missing value */
 
     for (size_t i = 0; i < count; i++) {
-        if (is_absent(e, &all[i]) || (not_empty && all[i].type == VALUE_STRING && all[i].string.len == 0))
+        has_null |= all[i].type == VALUE_NULL;
+        if (is_absent(e, &all[i]) || (run_of(e)->is_standard && all[i].type == VALUE_NULL) ||
+            (not_empty && all[i].type == VALUE_STRING && all[i].string.len == 0))
             continue;
         *out = all[i];
         return true;
     }
-    return fn_null(e, c, out);
+    *out = (struct value){ .type = VALUE_NULL };
+    return has_null || fn_null(e, c, out);
 }
 
 FN(coalesce) { return first_of(e, c, false, out); }

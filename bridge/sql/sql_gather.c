@@ -23,7 +23,7 @@ bool value_to_measure(struct eval *e, const struct value *v, struct value *out)
 
     if (v->type == VALUE_BOOL)
         return give_int(v->truth, out);
-    if (v->type == VALUE_STRING && text_is_number(v->string, &real))
+    if (v->type == VALUE_STRING && text_is_number(number_text(e, v->string), &real))
         return give_float(real, out);
     *out = *v;
     if (v->type == VALUE_STRING)
@@ -32,11 +32,11 @@ bool value_to_measure(struct eval *e, const struct value *v, struct value *out)
            eval_fail(e, "an aggregate or anomaly score needs a number, and got a map or a list");
 }
 
-static bool is_plain_text(const struct value *v)
+static bool is_plain_text(const struct eval *e, const struct value *v)
 {
     double unused;
 
-    return v->type == VALUE_STRING && v->string.len > 0 && !text_is_number(v->string, &unused);
+    return v->type == VALUE_STRING && v->string.len > 0 && !text_is_number(number_text(e, v->string), &unused);
 }
 
 /* A number stays as it is, so that a value can pass here twice. The hash is saved, and so may not change. */
@@ -60,7 +60,7 @@ static bool convert_argument(struct eval *e, enum aggregate kind, struct value *
         return give_int(1, v);
     if (kind == AGGREGATE_COUNT_DISTINCT)
         return identify_value(e, v);
-    if (aggregate_takes_text(kind) && is_plain_text(v))
+    if (aggregate_takes_text(kind) && is_plain_text(e, v))
         return true;
     if (kind == AGGREGATE_TIME_IN_STATE)
         return v->type == VALUE_BOOL || eval_fail(e, "time_in_state() wants a condition");
@@ -79,7 +79,7 @@ static bool time_of_text(struct eval *e, struct view text, struct value *out)
     struct value arguments[] = { value_string(text), value_string(VIEW("millisecond")) };
     double       real;
 
-    if (text_is_number(text, &real))
+    if (text_is_number(number_text(e, text), &real))
         return give_float(real, out);
     return function_find_in(sql_time_functions, VIEW("rfc3339_to_unix_ts"))
         ->fn(e, &(struct call){ .args = arguments, .count = ARRAY_LEN(arguments) }, out);

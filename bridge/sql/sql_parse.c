@@ -317,6 +317,7 @@ static struct sql_node *parse_call(struct parser *p, struct view name)
         return call;
     }
     name = view_of(call->function->name);
+    call->null_rule = function_null_rule(call->function);
     p->sql->is_slow |= function_find_in(sql_slow_functions, name) != NULL;
     p->sql->keeps_state |= function_find_in(sql_outside_functions, name) != NULL;
     parser_advance(p);    /* the parenthesis */
@@ -369,6 +370,7 @@ static struct sql_node *parse_name(struct parser *p)
         return constant(p, value_bool(name.text.p[0] == 't'));
     n = parser_node(p, NODE_PATH);
     n->path = parse_path(p, name.text);
+    n->is_quoted = name.quoted;
     if (is_symbol(p, '(') && n->path->next && n->path->next->key.p && !n->path->next->next)
         return parse_qualified_call(p, n);
     if (p->token.type == TOKEN_RANGE) {    /* a[2..3] */
@@ -592,6 +594,7 @@ static struct sql_node *parse_null_test(struct parser *p, struct sql_node *what)
     struct sql_node *n = parser_node(p, NODE_CALL);
 
     n->function = sql_function_find(VIEW("is_null_var"));
+    n->null_rule = function_null_rule(n->function);
     parser_add(n, what);
     parser_advance(p);
     if (parser_accept_keyword(p, KW_NOT))

@@ -10,6 +10,7 @@
  *   sql_group.c      GROUP BY and aggregates; sql_window.c: windows; sql_history.c: OVER; sql_join.c: FROM and JOIN
  *   sql_plan.c       splits a statement with state (sql_plan.h); sql_shape.c hashes it; sql_gather.c runs the first part
  *   sql_null.c       what null does to a function; sql_like.c: LIKE; sql_edit.c: the state that an edit keeps
+ *   sql_upgrade.c    which statements may give other results than in the previous release
  *   sql_path.c       a.b[1]: reading and writing inside values
  *   sql_limits.c     bounds on the time of an evaluation and on the values that it builds
  *   sql_fn_*.c       functions, a row and a few lines each
@@ -116,12 +117,21 @@ struct step {
     struct step     *next;
 };
 
+/* What an unknown argument does to a call. */
+enum null_rule : uint8_t {
+    NULL_GIVES_NULL,
+    NULL_IN_LIST_TOO,    /* likewise, and one list stands for the arguments */
+    NULL_IS_TAKEN,       /* the function has a result of its own, as coalesce() has */
+};
+
 struct sql_node {
     enum node_type         type;
     enum comparison        compare;
     bool                   has_operand;    /* NODE_CASE */
     bool                   has_else;
     bool                   may_give_nothing;    /* NODE_CASE: without ELSE it is undefined, never null */
+    bool                   is_quoted;    /* NODE_PATH: it begins with a name in double quotes */
+    enum null_rule         null_rule;    /* NODE_CALL */
     uint8_t                side;         /* in a join, the input that it reads, from 1; else 0 */
     struct view            qualifier;    /* NODE_CALL: the a of a.topic(2) */
     struct value           constant;
@@ -134,6 +144,11 @@ struct sql_node {
     struct sql_node       *next;
     struct sql_node       *older;    /* made before it: how all are found again */
 };
+
+static inline bool node_is_boolean(const struct sql_node *n)
+{
+    return n->type == NODE_CONSTANT && n->constant.type == VALUE_BOOL;
+}
 
 struct field {
     struct sql_node *value;    /* NULL: * */
@@ -166,6 +181,7 @@ struct sql {
     struct table_join     *tables;    /* sql_plan.h, as is the next */
     struct plan           *plan;      /* never NULL if is_stateful */
     bool                   is_stateful;
+    struct sql_observer    observer;     /* all zero: it has none */
 };
 
 /* ---- running ---- */
@@ -178,8 +194,9 @@ struct run {
     struct value             extra;       /* FOREACH: its other fields and the item */
     struct sql_input        *in;
     const struct row        *row;         /* on the owner of a statement with state; else NULL */
-    bool                     has_nulls;   /* null and a missing field are unknown, as in SQL's three-valued logic */
-    bool                     is_standard; /* the same for order, arithmetic and logic alone; different types have no order */
+    const struct sql_observer *observer;  /* or NULL */
+    bool                     has_nulls;   /* with state or a lookup table: three-valued logic in both dialects, and for is_null() */
+    bool                     is_standard; /* three-valued logic; different types have no order */
     bool                     iterated;    /* FOREACH: WHERE held, so the items were looked at */
     unsigned                 steps;       /* calls and names so far */
     uint64_t                 until_ms;    /* of the thread's processor time; 0: not asked yet */
@@ -203,8 +220,9 @@ enum sql_outcome run_each_item(const struct sql *s, struct eval *e, item_fn *fn,
 /* A name: selected before, an extra of FOREACH, or a column. */
 bool run_variable(struct eval *e, struct view name, struct value *out);
 
-/* Whether the function has a result of its own for an unknown argument, as coalesce() has. */
-bool function_takes_null(const struct function *f);
+enum null_rule function_null_rule(const struct function *f);
+/* A call of split() that may keep empty fields in the standard dialect, and drops them in EMQX's. */
+bool node_keeps_empty_fields(const struct sql_node *n);
 /* The name NULL, in any case. It is no keyword, because EMQX takes it for a column. */
 bool path_is_null(const struct step *path);
 /* % stands for any text and _ for one character, unless `escape`, which may be empty, precedes them. */

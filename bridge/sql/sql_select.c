@@ -227,6 +227,7 @@ void run_begin(struct run *run, const struct sql *s, struct eval *e, struct sql_
     *run = (struct run){ .in = in,
                          .selected = { .type = VALUE_MAP },
                          .extra = { .type = VALUE_MAP },
+                         .observer = s->observer.on_mismatch ? &s->observer : nullptr,
                          .has_nulls = s->tables || s->is_stateful,
                          .is_standard = e->is_strict };
     e->context = run;
@@ -255,6 +256,7 @@ enum sql_outcome sql_try(const struct sql *s, struct eval *e, struct sql_input *
     enum sql_outcome outcome;
 
     run_begin(&run, s, e, in);
+    run.observer = nullptr;
     outcome = run_statement(s, e, in, result, arg);
     return outcome == SQL_NO_RESULT && run.iterated ? SQL_PASSED : outcome;
 }

@@ -182,8 +182,16 @@ void sql_free(struct sql *s)
         return;
     for (const struct sql_node *n = s->newest; n; n = n->older)
         regex_free(n->regex);
+    if (s->observer.release)
+        s->observer.release(s->observer.arg);
     arena_fini(&s->arena);
     free(s);
+}
+
+void sql_observe(struct sql *s, struct sql_observer observer)
+{
+    assert(!s->observer.on_mismatch && observer.on_mismatch);
+    s->observer = observer;
 }
 
 size_t sql_from_count(const struct sql *s)

@@ -9,8 +9,8 @@
 #include "conf/settings/hocon/edit.h"
 
 #define EXACT_FLOATS                                                                                               \
-    "writes a float exactly (21.700000000000003, 5e-05), where EMQX rounds to ten decimals (21.7, 0.00005); str() " \
-    "gives EMQX's text"
+    "writes a float exactly (21.700000000000003, 5e-05), where EMQX rounds to ten decimals (21.7, 0.00005); " \
+    "float2str(x, 10) gives EMQX's text"
 #define NEEDS_DIALECT "needs rule_engine.sql_dialect = emqx, which is the default only with profile = legacy"
 #define JSON_TERMS "writes lists and maps as JSON, where EMQX writes Erlang terms"
 

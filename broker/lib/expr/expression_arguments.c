@@ -9,6 +9,7 @@
 #include <math.h>
 #include <stdlib.h>
 
+#include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/expression.h"
 #include "broker/lib/expr/integer.h"
 
@@ -62,6 +63,11 @@ bool text_is_number(struct view text, double *out)
     return end == copy + text.len && isfinite(*out);
 }
 
+struct view number_text(const struct eval *e, struct view text)
+{
+    return e->is_strict ? text_trim(text) : text;
+}
+
 bool number_argument(struct eval *e, const struct call *c, size_t i, double *out)
 {
     const struct value *v = &c->args[i];
@@ -70,7 +76,7 @@ bool number_argument(struct eval *e, const struct call *c, size_t i, double *out
         *out = (double)v->number;
     else if (v->type == VALUE_FLOAT)
         *out = v->real;
-    else if (v->type != VALUE_STRING || !text_is_number(v->string, out))
+    else if (v->type != VALUE_STRING || !text_is_number(number_text(e, v->string), out))
         return eval_wrong(e, "a number");
     return isfinite(*out) || eval_fail(e, "a number out of range");
 }
@@ -80,7 +86,7 @@ bool int_argument(struct eval *e, const struct call *c, size_t i, int64_t *out)
     struct value exact = c->args[i];
     double       real;
 
-    if (exact.type == VALUE_STRING && !integer_read(c->args[i].string, &exact))
+    if (exact.type == VALUE_STRING && !integer_read(number_text(e, c->args[i].string), &exact))
         exact = c->args[i];
     if (exact.type == VALUE_INT) {
         *out = exact.number;

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/expression.h"
 #include "broker/lib/expr/letter_case.h"
 
@@ -366,7 +367,7 @@ FN(split)
     leading = view_starts_with(option, VIEW("leading"));
     trailing = view_starts_with(option, VIEW("trailing"));
     keep_empty = view_eq(option, VIEW("notrim")) || view_eq(option, VIEW("leading_notrim")) ||
-                 view_eq(option, VIEW("trailing_notrim"));
+                 view_eq(option, VIEW("trailing_notrim")) || (e->is_strict && text_trim(separator).len > 0);
     return split(e, s, separator, leading || trailing, trailing, keep_empty, out);
 }
 

@@ -38,3 +38,5 @@ MUST_USE bool integer_negate(struct eval *e, struct value *v);
 MUST_USE int integer_compare(const struct value *a, const struct value *b);
 /* False, with the reason noted. */
 bool integer_overflow(struct eval *e);
+/* The part of a text that is read as a number: in a strict evaluation, without the white space around it. */
+struct view number_text(const struct eval *e, struct view text);

@@ -154,7 +154,7 @@ def test_rules_over_the_api():
         assert eventually(lambda: [api.get("/rules/hot/metrics").json["metrics"][k] for k in (
             "matched", "passed", "failed.no_result", "failed.exception", "actions.success")] == [3, 1, 1, 1, 1])
         node, = api.get("/rules/hot/metrics").json["node_metrics"]
-        assert list(node) == ["node", "metrics", "failures", "drops"] and node["drops"] == []
+        assert list(node) == ["node", "metrics", "failures", "drops", "mismatches"] and node["drops"] == []
         failure, = node["failures"]
         assert (failure["reason"], failure["count"]) == ("the payload is not JSON", 1)
         assert json.loads(failure["example"])["payload"] == "none" and failure["reason"] in ok(b, "rules", "show", "hot")

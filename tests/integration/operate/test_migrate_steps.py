@@ -213,12 +213,14 @@ def test_the_report_names_the_rules_that_need_the_sql_of_emqx(tmp_path):
     (tmp_path / "emqx.conf").write_text('''rule_engine.rules {
           word.sql = """SELECT payload FROM "t" WHERE str(payload.x) != 'undefined' """
           negation.sql = """SELECT payload FROM "t" WHERE NOT (payload.x > 1) """
+          fields.sql = """SELECT split(payload, ';') AS fields FROM "t" """
+          absent.sql = """SELECT payload FROM "t" WHERE payload.x = null """
           qos { sql = """SELECT payload FROM "t" """, actions = [{ function = republish, args.topic = u }] }
           plain { sql = """SELECT * FROM "t" WHERE payload.x > 1 """, actions = [{ function = republish, args.topic = u }] }
         }''')
     lines = run("migrate", tmp_path, "--from", "emqx").stdout.splitlines()
     assert {line.split()[0] for line in lines if "sql_dialect" in line} == {
-        f"rule_engine.rules.{name}:" for name in ("word", "negation", "qos")}
+        f"rule_engine.rules.{name}:" for name in ("word", "negation", "fields", "absent", "qos")}
 
 
 @pytest.mark.slow

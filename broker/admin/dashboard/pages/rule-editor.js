@@ -161,7 +161,8 @@ async function counters(id) {
 
     return [h("div.tiles", {}, RULE_COUNTERS.map(([title, key]) => tile(title, number(metrics[key]))),
         limit > 0 && tile("State in use", `${Math.round(100 * metrics["state.bytes"] / limit)} %`)),
-    reasons("failures", "Recent failures", "Example"), reasons("drops", "Dropped or adjusted readings", "Time less arrival")];
+    reasons("failures", "Recent failures", "Example"), reasons("drops", "Dropped or adjusted readings", "Time less arrival"),
+    reasons("mismatches", "Values of another type", "Last value")];
 }
 
 const readAgain = (id) => get(at("rules", id)).catch((error) => {
