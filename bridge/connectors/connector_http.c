@@ -203,6 +203,16 @@ static void open_answered(struct letter *letter, void *owner)
     f->state = FLIGHT_OVER;
 }
 
+static bool sends_form(const struct link_http *l)
+{
+    const struct field *type = fields_find(&l->headers[1], "content-type");
+    const struct view   form = VIEW("application/x-www-form-urlencoded");
+
+    type = type ? type : fields_find(&l->headers[0], "content-type");
+    return type && template_text(type->value).len >= form.len &&
+           strncasecmp(template_text(type->value).p, form.p, form.len) == 0;
+}
+
 /* False: the item was judged. */
 static bool take_off(struct link_http *l, struct batch *d, struct flight *f)
 {
@@ -211,7 +221,7 @@ static bool take_off(struct link_http *l, struct batch *d, struct flight *f)
         return false;
     }
     if (strcmp(l->method, "GET") != 0)
-        delivery_text(d, f->item, l->body, &f->body);
+        (sends_form(l) ? delivery_form : delivery_text)(d, f->item, l->body, &f->body);
     put_headers(l, d, f);
     if (!delivery_is_rendered(d, f->item))
         return false;

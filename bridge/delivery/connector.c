@@ -64,6 +64,14 @@ void delivery_text(struct batch *d, const struct delivery_item *item, const stru
     (void)has_failed(d, item);
 }
 
+void delivery_form(struct batch *d, const struct delivery_item *item, const struct text_template *t, struct buffer *out)
+{
+    struct action_call call = call_of(d, item);
+
+    action_render_form(t, &call, out);
+    (void)has_failed(d, item);
+}
+
 bool delivery_url(struct batch *d, const struct delivery_item *item, const struct text_template *t, struct buffer *out)
 {
     struct action_call call = call_of(d, item);
@@ -94,12 +102,13 @@ static bool put_json_value(void *arg, struct view name, struct buffer *out)
 {
     struct json_values *j = arg;
     struct value        v;
+    bool                is_text = j->batch->eval->is_strict && template_name_is_quoted(j->template, j->next);
 
     (void)name;
     if (!delivery_value(j->batch, j->item, j->template, j->next++, &v))
         v = (struct value){ .type = VALUE_NULL };
     text_begin(j->batch->eval);
-    if (!text_add_json(j->batch->eval, &v))
+    if (is_text ? !text_add_value(j->batch->eval, &v) : !text_add_json(j->batch->eval, &v))
         return false;
     buffer_append_view(out, buffer_view(&j->batch->eval->text));
     return true;
@@ -108,7 +117,7 @@ static bool put_json_value(void *arg, struct view name, struct buffer *out)
 bool delivery_json(struct batch *d, const struct delivery_item *item, const struct text_template *t, struct buffer *out)
 {
     size_t before = buffer_len(out);
-    bool   ok = template_render(t, put_json_value, &(struct json_values){ d, item, t, 0 }, TEMPLATE_FAIL, out);
+    bool   ok = action_fill(t, put_json_value, &(struct json_values){ d, item, t, 0 }, TEMPLATE_ESCAPE_JSON, d->eval, out);
 
     if (!has_failed(d, item))
         return ok;

@@ -93,20 +93,22 @@ struct batch {
 };
 
 /*
- * Call this after an item's templates are rendered, and before anything of it is sent. False: one of the four functions below
+ * Call this after an item's templates are rendered, and before anything of it is sent. False: one of the five functions below
  * has failed for it, so what they gave is not the record's, and the item was refused.
  */
 MUST_USE bool delivery_is_rendered(struct batch *d, struct delivery_item *item);
-/* Appends what the template says for the item. */
+/* Appends what the template says for the item. In the standard dialect, a quoted value of a JSON template is escaped. */
 void delivery_text(struct batch *d, const struct delivery_item *item, const struct text_template *t,
                    struct buffer *out);
+/* The same for the body of a form, whose values are percent-encoded. */
+void delivery_form(struct batch *d, const struct delivery_item *item, const struct text_template *t, struct buffer *out);
 /* The same behind a URL; false: a value leads to another place (url_template.h). */
 MUST_USE bool delivery_url(struct batch *d, const struct delivery_item *item, const struct text_template *t,
                            struct buffer *out);
 /* The value of a template's i-th name; false: it has none. */
 MUST_USE bool delivery_value(struct batch *d, const struct delivery_item *item, const struct text_template *t, size_t i,
                              struct value *out);
-/* Renders the template with each value as JSON, and null for a missing one. False: that has failed. */
+/* Renders the template with each value as JSON, unless it is quoted as in delivery_text(), and null for a missing one. False: that has failed. */
 MUST_USE bool delivery_json(struct batch *d, const struct delivery_item *item, const struct text_template *t,
                             struct buffer *out);
 /* A statement's parameter as text in the arena, with a NUL behind it; p is NULL for undefined and null. False: the item was

@@ -152,9 +152,26 @@ static bool put(void *arg, struct view name, struct buffer *out)
     return true;
 }
 
+bool action_fill(const struct text_template *t, placeholder_fn *lookup, void *arg, enum template_escape escape,
+                 struct eval *e, struct buffer *out)
+{
+    enum status st = template_render_escaped(t, lookup, arg, e->is_strict ? escape : TEMPLATE_ESCAPE_NONE, out);
+
+    if (st == ST_INVALID)
+        return eval_fail(e, "a value is not UTF-8; encode it in the rule, for instance with base64_encode()");
+    return st == ST_OK;
+}
+
 void action_render(const struct text_template *t, const struct action_call *call, struct buffer *out)
 {
-    UNUSED bool ok = template_render(t, put, (void *)call, TEMPLATE_FAIL, out);
+    UNUSED bool ok = action_fill(t, put, (void *)call, TEMPLATE_ESCAPE_JSON, call->eval, out);
+
+    assert(ok || call->eval->status != ST_OK);
+}
+
+void action_render_form(const struct text_template *t, const struct action_call *call, struct buffer *out)
+{
+    UNUSED bool ok = action_fill(t, put, (void *)call, TEMPLATE_ESCAPE_FORM, call->eval, out);
 
     assert(ok || call->eval->status != ST_OK);
 }
@@ -183,7 +200,7 @@ bool action_value(const struct text_template *t, const struct action_call *call,
     if (template_name_count(t) == 1 && view_starts_with(text, VIEW("${")) && view_find(text, '}') == text.len - 1)
         return action_find(call, template_name(t, 0), out);
     text_begin(call->eval);
-    return template_render(t, put_text, (void *)(uintptr_t)call, TEMPLATE_FAIL, &call->eval->text) &&
+    return action_fill(t, put_text, (void *)(uintptr_t)call, TEMPLATE_ESCAPE_JSON, call->eval, &call->eval->text) &&
            text_keep(call->eval, out);
 }
 

@@ -20,6 +20,11 @@ size_t republish_payload_bytes(const void *state, const struct action_call *call
 MUST_USE bool action_find(const struct action_call *call, struct view name, struct value *out);
 /* Appends the text with ${names} taken from what was selected. If the evaluation fails, nothing is appended. */
 void action_render(const struct text_template *t, const struct action_call *call, struct buffer *out);
+/* The same for the body of a form. */
+void action_render_form(const struct text_template *t, const struct action_call *call, struct buffer *out);
+/* What these share: values come from `lookup`, and are escaped in the standard dialect. False: the evaluation has failed. */
+MUST_USE bool action_fill(const struct text_template *t, placeholder_fn *lookup, void *arg, enum template_escape escape,
+                          struct eval *e, struct buffer *out);
 /* The same behind a URL; false: a value leads to another place (url_template.h). */
 MUST_USE bool action_render_url(const struct text_template *t, const struct action_call *call, struct buffer *out);
 /* The value of a template that is one name alone, else its text. It lies in the evaluation, or in the template. */

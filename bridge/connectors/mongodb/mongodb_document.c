@@ -155,27 +155,14 @@ struct rendering {
     const struct delivery_item *item;
     const struct text_template *template;
     size_t                      next;       /* placeholders are rendered in order */
-    size_t                      scanned;    /* bytes of the output */
-    bool                        in_string;
 };
-
-static bool is_in_string(struct rendering *r, struct view output)
-{
-    for (; r->scanned < output.len; r->scanned++) {
-        if (output.p[r->scanned] == '\\')
-            r->scanned++;
-        else if (output.p[r->scanned] == '"')
-            r->in_string = !r->in_string;
-    }
-    return r->in_string;
-}
 
 /* A value is part of one string or is one JSON value, so it cannot add a field beside itself. */
 static bool put_value(void *arg, UNUSED struct view name, struct buffer *out)
 {
     struct rendering *r = arg;
     struct eval      *e = r->batch->eval;
-    bool              in_string = is_in_string(r, buffer_view(out));
+    bool              in_string = template_name_is_quoted(r->template, r->next);
     struct value      v;
     struct view       text;
 
@@ -185,7 +172,7 @@ static bool put_value(void *arg, UNUSED struct view name, struct buffer *out)
     if (v.type != VALUE_STRING && !text_add_json(e, &v))
         return false;
     text = v.type == VALUE_STRING ? v.string : buffer_view(&e->text);
-    if (in_string) {
+    if (in_string) {    /* in both dialects, and also bytes that are not UTF-8, which are stored as binary */
         json_escape(text, false, out);
     } else if (v.type != VALUE_STRING || is_json(text)) {
         buffer_append_view(out, text);

@@ -5,16 +5,23 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text/json_escape.h"
+#include "broker/lib/base/text/unicode.h"
+#include "broker/lib/base/text/url.h"
+#include "broker/lib/base/text_file.h"
+#include "broker/lib/expr/json_text.h"
 
 struct piece {
     struct view written;    /* as it stands in the text */
     struct view name;       /* .p is NULL for text */
+    bool        is_quoted;
 };
 
 struct text_template {
     struct view  text;
     size_t       count;
     size_t       names;
+    bool         is_json;
     struct piece pieces[];
 };
 
@@ -53,16 +60,53 @@ static size_t next_piece(struct view text, size_t at, struct piece *out)
     if (len) {
         bool dollar = view_eq(name, VIEW("$"));
 
-        *out = (struct piece){ { rest.p, len }, name };
+        *out = (struct piece){ .written = { rest.p, len }, .name = name };
         if (dollar)
-            *out = (struct piece){ name, VIEW_NONE };
+            *out = (struct piece){ .written = name };
         return at + len;
     }
     for (len = 1; len < rest.len; len++)
         if (rest.p[len] == '$' && placeholder_length(view_skip(rest, len), &name))
             break;
-    *out = (struct piece){ { rest.p, len }, VIEW_NONE };
+    *out = (struct piece){ .written = { rest.p, len } };
     return at + len;
+}
+
+static bool put_digit(UNUSED void *arg, UNUSED struct view name, struct buffer *out)
+{
+    buffer_append_view(out, VIEW("1"));
+    return true;
+}
+
+static bool is_json_document(const struct text_template *t)
+{
+    struct view   text = text_trim(t->text);
+    struct buffer example = { 0 };
+    json_t       *parsed = nullptr;
+    bool          is_json;
+
+    if (t->names == 0 || (text.p[0] != '{' && text.p[0] != '['))
+        return false;
+    if (template_render(t, put_digit, nullptr, TEMPLATE_FAIL, &example))
+        parsed = json_text_read(buffer_view(&example), 0, nullptr);
+    is_json = parsed != nullptr;
+    json_decref(parsed);
+    buffer_fini(&example);
+    return is_json;
+}
+
+/* No piece ends inside an escape such as \", because the template would not have parsed. */
+static void mark_quoted_names(struct text_template *t)
+{
+    bool in_string = false;
+
+    for (struct piece *p = t->pieces; p < t->pieces + t->count; p++) {
+        p->is_quoted = p->name.p && in_string;
+        for (size_t i = 0; !p->name.p && i < p->written.len; i++) {
+            in_string ^= p->written.p[i] == '"';
+            i += p->written.p[i] == '\\';
+        }
+    }
 }
 
 struct text_template *template_new(struct view text)
@@ -81,6 +125,9 @@ struct text_template *template_new(struct view text)
         at = next_piece(t->text, at, &t->pieces[i]);
         t->names += t->pieces[i].name.p != NULL;
     }
+    t->is_json = is_json_document(t);
+    if (t->is_json)
+        mark_quoted_names(t);
     return t;
 }
 
@@ -102,12 +149,22 @@ size_t template_name_count(const struct text_template *t)
     return t->names;
 }
 
-struct view template_name(const struct text_template *t, size_t i)
+static const struct piece *find_placeholder(const struct text_template *t, size_t i)
 {
     assert(i < t->names);
     for (const struct piece *p = t->pieces;; p++)
         if (p->name.p && i-- == 0)
-            return p->name;
+            return p;
+}
+
+struct view template_name(const struct text_template *t, size_t i)
+{
+    return find_placeholder(t, i)->name;
+}
+
+bool template_name_is_quoted(const struct text_template *t, size_t i)
+{
+    return find_placeholder(t, i)->is_quoted;
 }
 
 bool template_render(const struct text_template *t, placeholder_fn *lookup, void *arg, enum template_missing missing,
@@ -132,6 +189,47 @@ bool template_render(const struct text_template *t, placeholder_fn *lookup, void
             buffer_append_view(out, p->written);
     }
     return true;
+}
+
+/* Replaces the value that `out` has from offset `at` on. False: JSON cannot carry it. */
+static bool escape_value(struct buffer *out, size_t at, bool is_json)
+{
+    struct view   value = view_skip(buffer_view(out), at);
+    struct buffer escaped = { 0 };
+
+    if (is_json && !unicode_is_valid(value))
+        return false;
+    if (is_json)
+        json_escape(value, false, &escaped);
+    else
+        http_escape(value, &escaped);
+    out->end = out->start + at;
+    buffer_append_view(out, buffer_view(&escaped));
+    buffer_fini(&escaped);
+    return true;
+}
+
+enum status template_render_escaped(const struct text_template *t, placeholder_fn *lookup, void *arg,
+                                    enum template_escape escape, struct buffer *out)
+{
+    size_t      before = buffer_len(out);
+    bool        is_form = escape == TEMPLATE_ESCAPE_FORM && !t->is_json && t->count > 1;
+    enum status st = ST_OK;
+
+    for (const struct piece *p = t->pieces; st == ST_OK && p < t->pieces + t->count; p++) {
+        size_t at = buffer_len(out);
+        bool   is_escaped = is_form || (p->is_quoted && escape != TEMPLATE_ESCAPE_NONE);
+
+        if (!p->name.p)
+            buffer_append_view(out, p->written);
+        else if (!lookup(arg, p->name, out))
+            st = ST_NOT_FOUND;
+        else if (is_escaped && !escape_value(out, at, p->is_quoted))
+            st = ST_INVALID;
+    }
+    if (st != ST_OK)
+        out->end = out->start + before;
+    return st;
 }
 
 bool template_has_name(const char *names, struct view name)

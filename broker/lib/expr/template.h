@@ -11,6 +11,7 @@
  * Threads    immutable: any number of threads may render at once.
  */
 #include "broker/lib/base/buffer.h"
+#include "broker/lib/base/status.h"
 #include "broker/lib/base/view.h"
 
 /* Appends the value of a name; false when it has none (and then nothing was appended). */
@@ -23,6 +24,13 @@ enum template_missing {
     TEMPLATE_FAIL,     /* rendering fails (authorization: the rule does not match) */
 };
 
+/* How a value is written, so that it cannot change the structure of the text around it. */
+enum template_escape : uint8_t {
+    TEMPLATE_ESCAPE_NONE,
+    TEMPLATE_ESCAPE_JSON,    /* if its placeholder is quoted (template_name_is_quoted), as in a JSON string */
+    TEMPLATE_ESCAPE_FORM,    /* likewise in a JSON template; in any other, unless it is one placeholder, percent-encoded */
+};
+
 struct text_template;
 
 /* Cannot fail: what is not a placeholder is text. */
@@ -33,6 +41,8 @@ struct view template_text(const struct text_template *t);    /* as given */
 /* The placeholders in their order, for checking them when configuration is read. */
 size_t      template_name_count(const struct text_template *t);
 struct view template_name(const struct text_template *t, size_t i);
+/* Whether the template is a JSON object or array when each placeholder is a digit, and placeholder i is inside a string of it. */
+bool template_name_is_quoted(const struct text_template *t, size_t i);
 
 /* Whether `name` is among `names`, which spaces separate; "client_attrs.*" stands for every name with that prefix. */
 bool template_has_name(const char *names, struct view name);
@@ -42,3 +52,7 @@ MUST_USE bool template_check_names(struct view text, const char *names, struct b
 /* Appends the text with its placeholders filled in. False only with TEMPLATE_FAIL; then nothing was appended. */
 MUST_USE bool template_render(const struct text_template *t, placeholder_fn *lookup, void *arg,
                               enum template_missing missing, struct buffer *out);
+/* As template_render() with TEMPLATE_FAIL. ST_NOT_FOUND: a name has no value. ST_INVALID: a value for a JSON string is not UTF-8.
+ * Then nothing was appended. */
+MUST_USE enum status template_render_escaped(const struct text_template *t, placeholder_fn *lookup, void *arg,
+                                             enum template_escape escape, struct buffer *out);

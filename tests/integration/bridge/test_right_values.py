@@ -1,5 +1,6 @@
 """With the SQL of the secure profile, a value reaches its target as it was published, or the failure is reported."""
 import json
+from urllib.parse import parse_qs
 
 import pytest
 
@@ -74,6 +75,34 @@ def test_a_missing_value_is_null_and_binary_bytes_are_not_replaced(server):
     assert [json.loads(body) for body in bodies(server, "json")] == [{"t": None}, {"t": 22}]
     assert [(record["payload"], record["username"]) for record in map(json.loads, bodies(server, "whole"))] == [("text", None)]
     assert (bodies(server, "raw"), bodies(server, "blank")) == ([b"\xff"], [b"[]"])
+
+
+TEXT = 'Guard door "A" \\ ouverte\r\n\u00e9+&ok=true'
+JSON_TEMPLATE = r'"{\"text\": \"${payload}\", \"qos\": ${qos}}"'
+FORM = 'headers.Content-Type = "application/x-www-form-urlencoded; charset=utf-8", body = '
+
+
+def test_text_stays_text_in_json_templates_and_forms(server, tmp_path):
+    conf = (STANDARD + http(server, "json", f"body = {JSON_TEMPLATE}") + http(server, "form", FORM + '"part=${payload}&ok=false"') +
+            http(server, "whole", FORM + '"${payload}"') + action("disk_log", "file", f'filepath = "{tmp_path}/log"', f"template = {JSON_TEMPLATE}") +
+            republish("again", 'SELECT * FROM "again"', f"topic = out, payload = {JSON_TEMPLATE}"))
+    with DataPath(conf) as b, Client(b.port()) as sub:
+        sub.connect("sub")
+        sub.subscribe("out")
+        b.publish("d", ("json", b"\xff"), *((topic, TEXT) for topic in ("json", "form", "whole", "file", "again")))
+        letter, = b.drained("http:json")
+        assert "not UTF-8" in letter["reason"] and [b.drained(name) for name in ("http:form", "http:whole", "disk_log:file")] == [[]] * 3
+        documents = [*bodies(server, "json"), sub.message().payload, b"".join(path.read_bytes() for path in tmp_path.glob("log*"))]
+    assert [json.loads(document) for document in documents] == [{"text": TEXT, "qos": 1}] * 3
+    assert [parse_qs(body.decode()) for body in bodies(server, "form")] == [{"part": [TEXT], "ok": ["false"]}]
+    assert bodies(server, "whole") == [TEXT.encode()]
+
+
+def test_the_emqx_dialect_escapes_nothing(server):
+    with DataPath(http(server, "json", f"body = {JSON_TEMPLATE}") + http(server, "form", FORM + '"part=${payload}"')) as b:
+        b.publish("d", ("json", TEXT), ("form", TEXT))
+        assert b.drained("http:json") == b.drained("http:form") == []
+    assert bodies(server, "json") + bodies(server, "form") == [f'{{"text": "{TEXT}", "qos": 1}}'.encode(), f"part={TEXT}".encode()]
 
 
 @pytest.mark.parametrize("dialect, results", [("standard", [(b'{"t":1}', 0), (b'{"t":1}', 1)]), ("emqx", [(b"undefined", 0)] * 2)])

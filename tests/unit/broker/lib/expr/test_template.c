@@ -89,10 +89,49 @@ static void test_names_are_listed_for_checking(void **state)
     template_free(t);
 }
 
+static bool put_value(void *value, UNUSED struct view name, struct buffer *out)
+{
+    buffer_append_view(out, view_of(value));
+    return true;
+}
+
+static void test_a_value_cannot_change_the_text_around_it(void **state)
+{
+    static const struct {
+        enum template_escape escape;
+        const char          *text, *value, *wanted;    /* NULL: refused */
+    } cases[] = {
+        { TEMPLATE_ESCAPE_JSON, "{\"t\":\"${v}\"}", "\"A\"\\\n\xc3\xa9", "{\"t\":\"\\\"A\\\"\\\\\\u000a\xc3\xa9\"}" },
+        { TEMPLATE_ESCAPE_JSON, " [\"\\\"${v}\\\\\", ${v}, {\"${$}${v}\":1}]", "\"\"", " [\"\\\"\\\"\\\"\\\\\", \"\", {\"$\\\"\\\"\":1}]" },
+        { TEMPLATE_ESCAPE_JSON, "[\"${v}\"]", "\xff", nullptr },
+        { TEMPLATE_ESCAPE_JSON, "[${v}]", "1,2", "[1,2]" },
+        { TEMPLATE_ESCAPE_JSON, "[${v}] \"${v}\"", "\"", "[\"] \"\"\"" },    /* no JSON */
+        { TEMPLATE_ESCAPE_JSON, "\"${v}\"", "\"", "\"\"\"" },                /* no object or array */
+        { TEMPLATE_ESCAPE_NONE, "[\"${v}\"]", "\"", "[\"\"\"]" },
+        { TEMPLATE_ESCAPE_FORM, "part=${v}&ok=false", "a+b&ok=\xff", "part=a%2Bb%26ok%3D%FF&ok=false" },
+        { TEMPLATE_ESCAPE_FORM, "${v}", "a=1&b=2", "a=1&b=2" },
+        { TEMPLATE_ESCAPE_FORM, "[\"${v}\", ${v}]", "\"\"", "[\"\\\"\\\"\", \"\"]" },
+    };
+
+    (void)state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct text_template *t = template_new(view_of(cases[i].text));
+        struct buffer         b = { 0 };
+        enum status st = template_render_escaped(t, put_value, (void *)(uintptr_t)cases[i].value, cases[i].escape, &b);
+
+        assert_int_equal(st, cases[i].wanted ? ST_OK : ST_INVALID);
+        if (!view_eq_str(buffer_view(&b), cases[i].wanted ? cases[i].wanted : ""))
+            fail_msg("%s: %.*s", cases[i].text, VIEW_ARG(buffer_view(&b)));
+        buffer_fini(&b);
+        template_free(t);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rendering),
+        cmocka_unit_test(test_a_value_cannot_change_the_text_around_it),
         cmocka_unit_test(test_names_are_listed_for_checking),
     };
 
