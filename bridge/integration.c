@@ -120,6 +120,7 @@ static void set_up_sink(const struct conf *conf, const struct integration_entry 
 
         set_queue_limits(s, o, e->link->writes_segments ? e->link->segment_limits.interval_ms : o->batch_time);
         atomic_store(&s->may_replicate, o->replicated && !e->link->type->is_local);
+        atomic_store(&s->stores_points, e->link->type->stores_points);
     } else if (e->wrong) {
         set_up_sink_without_link(s, conf, e);
     }

@@ -25,7 +25,7 @@ enum { PACKET_MAX = 512 * 1024, TOPIC_MAX = 256, KEEPALIVE_MAX_MS = 1160000 };
     ENTRA_ROW(F)                                                                                                       \
     F(STRING,     clientid_prefix, "",    NULL, "Prefix of generated client IDs, which are the session names.")        \
     F(RAW,        static_clientids, NULL, NULL, "As in the mqtt connector. With one ID per node, all actions and sources share one session.") \
-    F(BOOL,       clean_start, "true",    NULL, "false: a source resumes its session on the server.")                  \
+    F(BOOL,       clean_start, "true",    NULL, "Unless this is written, a source keeps its session on the server, except in the legacy profile.") \
     F(DURATION_S, keepalive, "160s",      NULL, "Keep alive, from 1s to 1160s. An idle connection is pinged after half of it.") \
     F(DURATION,   connect_timeout, "10s", NULL, "Timeout of connecting.")                                              \
     F(UINT,       max_inflight, "32",     NULL, "Unacknowledged messages per connection.")                             \
@@ -94,12 +94,33 @@ static const char *find_mistake(const struct mqtt_server *s, bool has_entra)
     return NULL;
 }
 
+/* The session would count against the limit of its authentication name until it expires. MQTT 3.1.1 cannot end it this way. */
+static void end_session_of_removed_source(const struct pool *pool)
+{
+    struct buffer props = { 0 }, out = { 0 };
+
+    if (!pool->names.has_default_session || pool->names.key_prefix || pool->names.is_probe ||
+        !mqtt_names_are_removed(&pool->names))
+        return;
+    props_put_u32(&props, PROP_SESSION_EXPIRY, 0);
+    for (size_t i = 0; i < pool->count; i++) {
+        if (!pool->lanes[i].link || mqtt_link_limits(pool->lanes[i].link)->version != MQTT_5_0)
+            continue;
+        encode_disconnect(&out, MQTT_5_0, RC_SUCCESS, buffer_view(&props));
+        (void)!mqtt_link_write(pool->lanes[i].link, &out);
+    }
+    buffer_fini(&props);
+    buffer_fini(&out);
+}
+
 static void close_link(void *link)
 {
     struct grid_link *l = link;
 
-    if (l->pool)
+    if (l->pool) {
+        end_session_of_removed_source(l->pool);
         connector_mqtt.close(l->pool);
+    }
     entra_token_fini(&l->token);
     entra_free(l->entra);
     tls_files_fini(&l->tls);
@@ -220,6 +241,9 @@ static enum status connect_link(struct grid_link *l, char *error, size_t error_s
         return ST_IO;
     st = mqtt_pool_open(&l->place, &l->provider, &l->pool, error, error_size);
     note_refusal(l);
+    if (st != ST_OK && !l->entra && l->provider.refusal == RC_QUOTA_EXCEEDED)
+        (void)snprintf(error + strlen(error), error_size - strlen(error),
+                       "; another session of this authentication name may exist: wait for its expiry, or allow more");
     return st;
 }
 

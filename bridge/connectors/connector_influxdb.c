@@ -43,7 +43,9 @@ CONF_RAW_FIELDS(influxdb_server, parameters, influxdb_parameters)
 #define ACTION(F)                                                                              \
     F(STRING, write_syntax, "", IS(.required = true),                                  \
       "MEASUREMENT[,TAG=VALUE...] FIELD=VALUE[,...] [TIME], one line for each point.") \
-    F(STRING, precision, "ms",            IS(.one_of = "ns us ms s"), "Of TIME: ns, us, ms or s. ${timestamp} is converted to it.")
+    F(STRING, precision, "auto", IS(.one_of = "auto ns us ms s"),                      \
+      "Of TIME; ${timestamp} is converted to it. auto: ms, and the broker's time gets nanoseconds that keep messages " \
+      "apart.")
 CONF_SECTION(influxdb_action, ACTION)
 
 const struct conf_schema *influxdb_server_settings(void)
@@ -154,6 +156,7 @@ static const char *precision_word(const char *precision, unsigned version)
 {
     static const char *const words[][4] = {
         /* setting, v1, v2, v3 */
+        { "auto", "n", "ns", "nanosecond" },
         { "ns", "n", "ns", "nanosecond" },
         { "us", "u", "us", "microsecond" },
         { "ms", "ms", "ms", "millisecond" },
@@ -190,7 +193,9 @@ static void make_urls(struct link_influx *l, const struct influx_target *p)
     } else {
         put_parameter(&l->url, "/api/v3/write_lp?db", p->database);
     }
-    put_parameter(&l->url, "&precision", precision_word(a ? a->precision : "ms", version));
+    if (version != 1 || !a ||
+        strcmp(a->precision, "auto") != 0) /* servers of API 1 spell its default, ns, in two ways */
+        put_parameter(&l->url, "&precision", precision_word(a ? a->precision : "ms", version));
     buffer_append(&l->url, "", 1);
     if (*p->token &&
         asprintf(&l->authorization, "Authorization: %s %s", version == 3 ? "Bearer" : "Token", p->token) < 0)
@@ -322,6 +327,7 @@ const struct connector_type connector_influxdb = {
     .server = influxdb_server_schema,
     .action = influxdb_action_schema,
     .inflight = 1000,
+    .stores_points = true,
     .validate = influxdb_validate,
     .open = influxdb_open,
     .close = influx_link_close,

@@ -26,8 +26,9 @@
     F(RAW,      message, NULL,                      NULL, "{ key = \"${.clientid}\", value = \"${.}\", timestamp = \"${.timestamp}\" }.") \
     F(STRING, compression, "no_compression", IS(.one_of = "no_compression none gzip snappy lz4 zstd"),          \
       "Compression of batches. Event Hubs has no_compression and gzip.")                                        \
-    F(STRING, partition_strategy, "random", IS(.one_of = "random key_dispatch", .means = "key=key_dispatch"),                                                               \
-      "random, or key_dispatch: equal keys to one partition, and so in order.")                                 \
+    F(STRING, partition_strategy, "auto", IS(.one_of = "auto random key_dispatch", .means = "key=key_dispatch"), \
+      "key_dispatch: equal keys to one partition, and so in order. auto: the same, and by publisher if the key has " \
+      "no value.")                                                                                                   \
     F(STRING, required_acks, "all_isr",                                                                         \
       IS(.one_of = "all_isr leader_only none",                                                                  \
          .means = "all=all_isr -1=all_isr 1=leader_only leader=leader_only 0=none"),                            \
@@ -102,6 +103,8 @@ struct flight {
     size_t                sent_bytes;   /* since the last flush, with its own */
     bool                  is_answered;
     rd_kafka_resp_err_t   error;
+    size_t                dispatch_len;
+    char                  dispatch_key[];    /* chooses the partition; librdkafka may ask for it later */
 };
 
 /* Bytes that librdkafka has got since the last flush. */
@@ -122,6 +125,7 @@ struct link_kafka {
     } more[HEADERS_MAX];
     size_t                        more_count;
     struct buffer                 key_text, value_text;    /* of the record at hand */
+    struct view                   dispatch_key;            /* likewise */
     struct list                   late_flights;            /* their records are postponed */
     size_t                        line_window;             /* see adapt_line_window() */
     /* of the batch at hand */
@@ -219,6 +223,15 @@ static int32_t choose_by_key(const rd_kafka_topic_t *topic, const void *key, siz
                              void *of_message)
 {
     return choose(rd_kafka_msg_partitioner_murmur2_random(topic, key, len, count, of_topic, of_message), count);
+}
+
+static int32_t choose_by_dispatch_key(const rd_kafka_topic_t *topic, UNUSED const void *key, UNUSED size_t len,
+                                      int32_t count, void *of_topic, void *of_message)
+{
+    const struct flight *f = of_message;
+
+    return choose(
+        rd_kafka_msg_partitioner_murmur2(topic, f->dispatch_key, f->dispatch_len, count, of_topic, of_message), count);
 }
 
 static int32_t choose_at_random(const rd_kafka_topic_t *topic, const void *key, size_t len, int32_t count,
@@ -493,15 +506,29 @@ static void set_field(struct batch *d, struct value *map, struct view name, stru
     *map = (struct value){ .type = VALUE_MAP, .members = members, .count = count };
 }
 
+/* A key whose placeholders are all missing or null is the same text for every publisher. */
+static bool key_has_value(const struct link_kafka *l, struct batch *d, const struct delivery_item *item)
+{
+    bool         has_value = template_name_count(l->key) == 0;
+    struct value v;
+
+    for (size_t i = 0; !has_value && i < template_name_count(l->key); i++)
+        has_value = delivery_value(d, item, l->key, i, &v) && v.type != VALUE_NULL;
+    return has_value && buffer_len(&l->key_text) > 0;
+}
+
 /* Takes over the headers if it returns true. */
 static bool hand_over(struct link_kafka *l, struct delivery_item *item, const char *topic, int64_t timestamp,
                       rd_kafka_headers_t *headers)
 {
     struct view    key = buffer_view(&l->key_text), value = buffer_view(&l->value_text);
-    struct flight *f = mem_alloc(sizeof(*f));
+    struct flight *f = mem_alloc(sizeof(*f) + l->dispatch_key.len);
     rd_kafka_resp_err_t e = RD_KAFKA_RESP_ERR_NO_ERROR;
 
     *f = (struct flight){ .item = item, .topic_hash = hash_view(view_of(topic)), .sent_ms = clock_monotonic_ms(), .sent_bytes = l->fill.total + key.len + value.len };
+    f->dispatch_len = l->dispatch_key.len;
+    if (f->dispatch_len > 0)
+        memcpy(f->dispatch_key, l->dispatch_key.p, f->dispatch_len);
     choice.link = l;
     choice.item = item;
     choice.topic_hash = f->topic_hash;
@@ -542,6 +569,8 @@ static void produce(struct link_kafka *l, struct batch *d, struct delivery_item 
     timestamp = timestamp_of(l, d, &source);
     bytes += render(d, &source, l->key, &l->key_text).len + headers_size(headers);
     bytes += render(d, &source, l->value, &l->value_text).len;
+    if (strcmp(a->partition_strategy, "auto") == 0)
+        l->dispatch_key = key_has_value(l, d, &source) ? buffer_view(&l->key_text) : item->key;
     if (l->fill.fullest + l->fill.unassigned + bytes + RECORD_OVERHEAD > a->max_batch_bytes ||
         l->fill.total + bytes > l->line_window)
         flush(l);
@@ -652,6 +681,7 @@ static bool validate(const struct connector_place *p, struct buffer *why)
 static void read_action(struct link_kafka *l, struct kafka_settings *s)
 {
     const struct kafka_action *a = l->place->parameters;
+    bool                       is_auto = a && strcmp(a->partition_strategy, "auto") == 0;
     bool                       all = !a || strcmp(a->required_acks, "all_isr") == 0;
 
     kafka_set_number(s, "message.timeout.ms", 0);
@@ -664,8 +694,11 @@ static void read_action(struct link_kafka *l, struct kafka_settings *s)
     kafka_set(s, "compression.codec", strcmp(a->compression, "no_compression") == 0 ? "none" : a->compression);
     /* Setting message.timeout.ms has created the default topic settings. */
     rd_kafka_topic_conf_set_partitioner_cb(rd_kafka_conf_get_default_topic_conf(s->conf),
-                                           strcmp(a->partition_strategy, "key_dispatch") == 0 ? choose_by_key
-                                                                                              : choose_at_random);
+                                           is_auto ? choose_by_dispatch_key
+                                           : strcmp(a->partition_strategy, "key_dispatch") == 0 ? choose_by_key
+                                                                                                : choose_at_random);
+    if (is_auto)    /* else librdkafka itself chooses for a message without a key */
+        kafka_set_number(s, "sticky.partitioning.linger.ms", 0);
     kafka_set_number(s, "linger.ms", LINGER_MS);
     kafka_set_number(s, "batch.size", min_u64(max_u64(a->max_batch_bytes, 1000), MESSAGE_MAX));
     kafka_set_number(s, "message.max.bytes", MESSAGE_MAX);

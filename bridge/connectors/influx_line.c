@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "bridge/rules/point_identity.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text/unicode.h"
 
@@ -160,8 +161,8 @@ struct influx_syntax *influx_syntax_new(const char *text, const char *precision,
     struct influx_syntax *s;
     bool                  ok = true;
 
-    if (!view_eq_str(unit, "ns") && !view_eq_str(unit, "us") && !view_eq_str(unit, "ms") && !view_eq_str(unit, "s")) {
-        buffer_printf(why, "precision should be ns, us, ms or s");
+    if (!template_has_name("auto ns us ms s", unit)) {
+        buffer_printf(why, "precision should be auto, ns, us, ms or s");
         return NULL;
     }
     s = mem_zalloc(sizeof(*s));
@@ -307,6 +308,25 @@ static void put_milliseconds(struct writer *w, int64_t ms, char unit)
                                 : "");
 }
 
+static bool names_broker_time(const struct text_template *time)
+{
+    return template_name_count(time) == 1 && is_one_placeholder(template_text(time)) &&
+           template_has_name("timestamp publish_received_at", template_name(time, 0));
+}
+
+/* With the precision auto. `ms` is empty if the line has no time. */
+static void put_nanoseconds(struct writer *w, const struct text_template *time, struct view ms)
+{
+    struct point_time point = point_time_of(w->item->record, w->item->time_ms, w->item->n);
+
+    if (ms.len == 0)
+        buffer_printf(w->out, " %llu", (unsigned long long)point.time_ms);
+    else
+        buffer_printf(w->out, " %.*s", VIEW_ARG(ms));
+    buffer_printf(w->out, "%06u\n",
+                  ms.len == 0 || (names_broker_time(time) && !point.has_own_time) ? point.nanoseconds : 0);
+}
+
 /* ${timestamp} is in milliseconds, as in EMQX; any other value is in the action's precision already. */
 static void put_time(struct writer *w, const struct text_template *time, char unit)
 {
@@ -315,12 +335,17 @@ static void put_time(struct writer *w, const struct text_template *time, char un
     double       ms;
 
     if (!time || !render(w, time, &w->value, &v)) {
-        put_milliseconds(w, (int64_t)w->item->time_ms, unit);
+        if (unit == 'a')
+            put_nanoseconds(w, time, VIEW(""));
+        else
+            put_milliseconds(w, (int64_t)w->item->time_ms, unit);
         return;
     }
     text = buffer_view(&w->value);
     if (!is_integer(text) || text.len > 20)
         refuse_record(w, "the time is not an integer of 64 bits");
+    else if (unit == 'a')
+        put_nanoseconds(w, time, text);
     else if (!view_eq(template_text(time), VIEW("${timestamp}")) && !view_eq(template_text(time), VIEW("${.timestamp}")))
         buffer_printf(w->out, " %.*s\n", VIEW_ARG(text));
     else if (text.len <= 15 && text_is_number(text, &ms))

@@ -15,7 +15,7 @@
 
 struct influx_syntax;
 
-/* precision: ns, us, ms or s. NULL: `why` says what is wrong. */
+/* precision: auto, ns, us, ms or s. NULL: `why` says what is wrong. */
 struct influx_syntax *influx_syntax_new(const char *text, const char *precision, struct buffer *why);
 void                  influx_syntax_free(struct influx_syntax *s);    /* NULL does nothing */
 /* Appends all lines of the record, or none and refuses the record. */

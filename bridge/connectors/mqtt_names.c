@@ -137,6 +137,13 @@ static void join_two_way_bridge(struct mqtt_names *n, const char *connector)
     }
 }
 
+static bool is_event_grid(const struct connector_place *p)
+{
+    return view_eq_str(own_type(p), "azure_event_grid");
+}
+
+static bool has_default_session(const struct mqtt_names *n, const char *connector);
+
 static void read_generated_names(struct mqtt_names *n, const char *connector)
 {
     const struct connector_place *p = n->_place;
@@ -149,17 +156,18 @@ static void read_generated_names(struct mqtt_names *n, const char *connector)
         mqtt_two_way_read(&n->two_way, n->_conf, p, connector);
     if (n->two_way.term)
         join_two_way_bridge(n, connector);
-    else if (n->two_way.source && p->is_source)
+    else if (!n->is_probe && !n->two_way.source && is_event_grid(p) && has_default_session(n, connector))
+        mqtt_two_way_of_source(&n->two_way, p);
+    if (n->two_way.source && !n->two_way.term && p->is_source)
         n->count = 0;
 }
 
-/* Event Grid limits the sessions of a client, so one that was left behind could lock the source out. */
 static bool allows_default_session(const struct connector_place *p, const char *connector)
 {
     const struct conf_value *written =
         conf_value_get(conf_value_get(p->conf->connectors, own_type(p)), view_of(connector));
 
-    return view_eq_str(own_type(p), "mqtt") && !mqtt_setting_text(written, "clean_start", NULL);
+    return (view_eq_str(own_type(p), "mqtt") || is_event_grid(p)) && !mqtt_setting_text(written, "clean_start", NULL);
 }
 
 /* In a cluster the other nodes take over a shared subscription. A session would hold its share of the messages until its node
@@ -188,16 +196,17 @@ static bool has_default_session(const struct mqtt_names *n, const char *connecto
 
 bool mqtt_connector_has_default_session(const struct connector_place *connector)
 {
-    const struct mqtt_server *s = connector->server;
+    const struct mqtt_server *s = connector->server;    /* only for the type mqtt */
     const struct conf_value  *sources;
     struct conf              *conf;
-    struct mqtt_two_way       two_way;
+    struct mqtt_two_way       two_way = { 0 };
     bool                      is_needed;
 
     if (!allows_default_session(connector, own_name(connector)))
         return false;
     conf = broker_conf(sinks_broker());
-    mqtt_two_way_read(&two_way, conf, connector, own_name(connector));
+    if (!is_event_grid(connector))
+        mqtt_two_way_read(&two_way, conf, connector, own_name(connector));
     is_needed = two_way.source && !ids_of_node(s->static_clientids, connector->node);
     sources = entries_of(conf, own_type(connector), true);
     for (size_t i = 0; sources && i < sources->count; i++)
@@ -299,6 +308,8 @@ char *mqtt_name(const struct mqtt_names *n, size_t i, char **full)
         node = n->two_way.cluster[0] ? n->two_way.cluster : p->node;
         role = ":source";
     }
+    if (n->has_default_session && is_event_grid(p) && *((const struct mqtt_server *)p->server)->username)
+        node = ((const struct mqtt_server *)p->server)->username;
     if (i > 0)
         (void)snprintf(number, sizeof(number), ":%zu", i + 1);
     if (asprintf(&id, "%s%s%s:%s%s%s", prefix, *prefix ? ":" : "", name, node, role, number) < 0)

@@ -13,6 +13,9 @@
  * Unless clean_start is written, a connection that subscribes has a persistent session, the default session, which covers restarts.
  * In the legacy profile only a two-way bridge has one.
  *
+ * Event Grid limits the sessions of an authentication name, so one that was left behind would lock the source out. There, one node of a
+ * cluster has the default session, the authentication name stands for NODE, and a source that is removed ends its session.
+ *
  * Ownership  points to the place; mqtt_names_fini().
  */
 #include "bridge/connectors/mqtt_link.h"

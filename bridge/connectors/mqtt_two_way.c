@@ -46,6 +46,13 @@ static const char *first_name(const struct conf_value *entries, const char *conn
     return first;
 }
 
+static void find_owner(struct mqtt_two_way *t)
+{
+    if (sending_node_cluster_id())
+        (void)snprintf(t->cluster, sizeof(t->cluster), "%016llx", (unsigned long long)sending_node_cluster_id());
+    t->term = sending_node_term(t->action_id);
+}
+
 void mqtt_two_way_read(struct mqtt_two_way *t, const struct conf *conf, const struct connector_place *p,
                        const char *connector)
 {
@@ -64,9 +71,15 @@ void mqtt_two_way_read(struct mqtt_two_way *t, const struct conf *conf, const st
     t->source = mem_strdup(source);
     if (asprintf(&t->action_id, "%.*s:%s", VIEW_ARG(type), action) < 0)
         abort();
-    if (sending_node_cluster_id())
-        (void)snprintf(t->cluster, sizeof(t->cluster), "%016llx", (unsigned long long)sending_node_cluster_id());
-    t->term = sending_node_term(t->action_id);
+    find_owner(t);
+}
+
+void mqtt_two_way_of_source(struct mqtt_two_way *t, const struct connector_place *source)
+{
+    assert(source->is_source && !t->source);
+    t->source = mem_strdup(strchr(source->id, ':') + 1);
+    t->action_id = mem_strdup(source->id);
+    find_owner(t);
 }
 
 void mqtt_two_way_fini(struct mqtt_two_way *t)

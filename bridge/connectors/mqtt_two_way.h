@@ -22,6 +22,8 @@ struct mqtt_two_way {
 /* For the action or source `p` of this connector, by the settings `conf`. */
 void mqtt_two_way_read(struct mqtt_two_way *t, const struct conf *conf, const struct connector_place *p,
                        const char *connector);
+/* For a source that only one node may connect, as if it were a two-way bridge without actions. */
+void mqtt_two_way_of_source(struct mqtt_two_way *t, const struct connector_place *source);
 void mqtt_two_way_fini(struct mqtt_two_way *t);
 /* Whether this entry of `sources` is enabled, uses the connector, and has a No Local subscription. */
 bool mqtt_two_way_has_source(const struct conf_value *source, const char *connector);

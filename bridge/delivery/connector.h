@@ -101,7 +101,8 @@ MUST_USE bool delivery_is_rendered(struct batch *d, struct delivery_item *item);
 void delivery_text(struct batch *d, const struct delivery_item *item, const struct text_template *t,
                    struct buffer *out);
 /* The same for the body of a form, whose values are percent-encoded. */
-void delivery_form(struct batch *d, const struct delivery_item *item, const struct text_template *t, struct buffer *out);
+void delivery_form(struct batch *d, const struct delivery_item *item, const struct text_template *t,
+                   struct buffer *out);
 /* The same behind a URL; false: a value leads to another place (url_template.h). */
 MUST_USE bool delivery_url(struct batch *d, const struct delivery_item *item, const struct text_template *t,
                            struct buffer *out);
@@ -141,6 +142,7 @@ struct connector_type {
     conf_schema_fn *source;      /* of sources.TYPE.NAME.parameters; NULL: it gives nothing */
     uint32_t        inflight;    /* resource_opts.inflight_window where nobody says anything */
     bool            is_local;    /* its target is on each node itself, so its queue is never replicated */
+    bool            stores_points; /* its records have the identity of point_identity.h */
     bool            uses_rounds; /* after a refusal, each send() gets one record of that key at most: sender_order.c */
     /* An action that a setting of its own makes. Its parameters stand beside `connector`, which is optional, and of the type `name`. */
     bool            is_built_in;

@@ -137,9 +137,13 @@ static void queue_identified(struct worker *w, const struct waiting_record *r)
     const struct publication *p = r->publication;
     struct queue_mark         mark = { p->publisher, stable_hash_of_pair(p->request.id.nonce, r->source), r->index, p->recent };
     struct buffer             record;
+    uint64_t                  unused;
 
     buffer_init(&record);
-    record_put_identified(&record, (struct view){ r->bytes, r->len }, p->request.id.time_ms, number_in_series(mark.series, r->index));
+    if (record_identity((struct view){ r->bytes, r->len }, &unused, &unused))    /* a point's */
+        buffer_append(&record, r->bytes, r->len);
+    else
+        record_put_identified(&record, (struct view){ r->bytes, r->len }, p->request.id.time_ms, number_in_series(mark.series, r->index));
     sink_take_waited(w, r->sink, (struct new_record){ buffer_view(&record), r->shared, r->after }, &mark, r->hold);
     buffer_fini(&record);
 }

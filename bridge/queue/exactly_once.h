@@ -35,7 +35,7 @@ void                publication_unref(struct publication *p);    /* NULL does no
 /* Before the rule publishes a message. True: result_end() has to follow. */
 MUST_USE bool publication_begin_result(struct worker *w, const char *rule_id, struct result_outer *outer);
 
-/* The records that are put from now on have this identity, unless their receipt gives them one. time_ms 0 ends this. It is that of a
+/* The records that are put from now on have this identity, unless their receipt gives them one and they are no points. time_ms 0 ends this. It is that of a
  * message in a stream, which is the same in each replay. */
 void outbox_set_identity(uint64_t time_ms, uint64_t n);
 /* The `n` of a rule's record number `index`, from 0, for the message with this nonce. */

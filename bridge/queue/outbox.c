@@ -208,6 +208,7 @@ enum sink_outcome sink_put_of_rule(struct worker *w, struct sink *s, const char 
     struct cargo *c;
     size_t        before;
     uint64_t      line;
+    bool          is_point = UNLIKELY(box.identity_ms) && sink_stores_points(s);
 
     sink_count(&s->matched, 1);
     if (!atomic_load_explicit(&s->in_service, memory_order_relaxed)) {
@@ -227,6 +228,10 @@ enum sink_outcome sink_put_of_rule(struct worker *w, struct sink *s, const char 
         sink_report_loss(s, SINK_LOSS_TOO_LARGE, 1);
         return SINK_TOO_LARGE;
     }
+    if (is_point) {    /* it keeps this identity also if it waits for a receipt */
+        record_identify(&c->bytes, before + 4, box.identity_ms, box.identity_n);
+        record.own = view_skip(buffer_view(&c->bytes), before + 4);
+    }
     sink_count(&s->received, 1);
     if (w->hold && !s->is_rule_input)
         hold_note_receiver(w);
@@ -234,7 +239,7 @@ enum sink_outcome sink_put_of_rule(struct worker *w, struct sink *s, const char 
      * Neither does one of a site or a repair, which is no repetition of a client. */
     if (origin.producer || (origin.source.id && !source_is_direct_publisher(origin.source)) ||
         !exactly_once_defers(w, s, rule_id, &record, &line)) {
-        if (UNLIKELY(box.identity_ms))
+        if (UNLIKELY(box.identity_ms) && !is_point)
             record_identify(&c->bytes, before + 4, box.identity_ms, box.identity_n);
         keep_record(w, c, before, &record, origin, NULL, NULL);
         return SINK_TAKEN;

@@ -78,6 +78,7 @@ struct sink {
     bool           warned_unreplicated;                   /* worker 0's */
     atomic_bool    in_service;    /* it has settings, and they are not disabled */
     atomic_bool    is_known;      /* it has settings */
+    atomic_bool    stores_points; /* connector_type.stores_points */
     atomic_uint    overflow;      /* enum sink_overflow */
     atomic_ullong  max_records, max_bytes;    /* UINT64_MAX: no limit */
     struct sink_incoming incoming_records, incoming_bytes;
@@ -100,6 +101,11 @@ struct sink {
 static inline void sink_count(atomic_ullong *counter, uint64_t n)
 {
     (void)atomic_fetch_add_explicit(counter, n, memory_order_relaxed);
+}
+
+static inline bool sink_stores_points(const struct sink *s)
+{
+    return atomic_load_explicit(&s->stores_points, memory_order_relaxed);
 }
 
 /* Made when there is none of that name. Thread: any. */

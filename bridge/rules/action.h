@@ -33,6 +33,7 @@ struct action_call {
     const struct value *selected;
     struct shared_members *shared;    /* of `selected`, with the other results of a FOREACH; or NULL */
     const char         *rule_id;
+    const struct sql   *sql;          /* of the rule; NULL if `event` is */
     struct view         key;          /* whose order counts: the publisher, else the topic */
     struct rule_event  *event;        /* what the rule saw; NULL in a trial */
     bool                recursive;    /* the rule made the message itself that it sees */

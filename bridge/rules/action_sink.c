@@ -5,6 +5,7 @@
 #include "bridge/queue/markers.h"
 #include "bridge/queue/sink.h"
 #include "bridge/rules/action_parts.h"
+#include "bridge/rules/point_identity.h"
 #include "bridge/rules/rule_event.h"
 #include "broker/core/hook.h"
 #include "conf/settings/conf.h"
@@ -35,13 +36,19 @@ static bool is_skipped(struct sink *s, const struct rule_event *e)
     return sink_room(s) == SINK_IS_ISOLATED || (e->skip == SKIP_FULL_QUEUES && sink_room(s) == SINK_REFUSES);
 }
 
-/* A result of a message that a stream has, or of a rule with state: the same in a replay, and different for each rule and each item of FOREACH. */
+/* A result of a message that a stream has, or of a rule with state: the same in a replay, and different for each rule and each item of FOREACH.
+ * A time series database gets the identity of point_identity.h for every result. */
 static enum sink_outcome put_with_identity(struct sink *s, const struct action_call *call, const char *rule_id)
 {
     const struct rule_event *e = call->event;
+    uint64_t                 time_ms = e->identity.time_ms, n;
     enum sink_outcome        outcome;
 
-    outbox_set_identity(e->identity.time_ms, exactly_once_number(e->identity.n, s, call->rule_id, e->results - 1));
+    if (!sink_stores_points(s))
+        n = exactly_once_number(e->identity.n, s, call->rule_id, e->results - 1);
+    else if (!point_identity_of(call, &time_ms, &n))
+        return SINK_TOO_LARGE;
+    outbox_set_identity(time_ms, n);
     outcome = sink_put_of_rule(call->worker, s, rule_id, call->key, call->selected, call->shared);
     outbox_set_identity(0, 0);
     return outcome;
@@ -57,7 +64,7 @@ static enum sink_outcome put_result(struct sink *s, const struct action_call *ca
         return SINK_FULL;
     if (is_skipped(s, call->event))
         return sink_skip(s);
-    if (call->event && UNLIKELY(call->event->identity.time_ms))
+    if (call->event && UNLIKELY(call->event->identity.time_ms || sink_stores_points(s)))
         return put_with_identity(s, call, rule_id);
     return sink_put_of_rule(call->worker, s, rule_id, call->key, call->selected, call->shared);
 }

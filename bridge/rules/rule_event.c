@@ -15,7 +15,6 @@
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
-#include "broker/lib/base/random.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/message_stamp.h"
 #include "broker/lib/mqtt/property.h"
@@ -152,9 +151,8 @@ COLUMN(id)
     if (!event->id[0] && event->stamp_us)
         (void)snprintf(event->id, sizeof(event->id), "%016llX%016llX", (unsigned long long)event->stamp_us,
                        (unsigned long long)hash_of_origin(event));
-    if (!event->id[0])    /* time first, so that they sort */
-        (void)snprintf(event->id, sizeof(event->id), "%016llX%016llX", (unsigned long long)clock_unix_us(),
-                       (unsigned long long)random_u64());
+    if (!event->id[0])
+        memcpy(event->id, message_stamp_text(message_stamp_new(clock_unix_ms())).text, sizeof(event->id));
     return give_copy(e, view_of(event->id), out);
 }
 
@@ -252,7 +250,9 @@ COLUMN(qos)
 
 COLUMN(publish_received_at)
 {
-    return give_int((int64_t)message_first_unix_ms(event->message), out);
+    if (event->received_ms == 0)
+        event->received_ms = message_first_unix_ms(event->message);
+    return give_int((int64_t)event->received_ms, out);
 }
 
 /* Who published it, as far as it is known. */

@@ -68,6 +68,7 @@ struct rule_event {
     unsigned                  results;       /* that the current rule has made of it */
     const char               *rule_id;       /* of the rule that asks */
     uint64_t                  timestamp_ms;  /* Unix time; read once, when first asked for, so that all results agree */
+    uint64_t                  received_ms;   /* likewise, of publish_received_at */
     char                      id[33];        /* made when first asked for */
 };
 

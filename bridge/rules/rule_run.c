@@ -171,6 +171,7 @@ void rule_act(void *arg, struct eval *e, const struct value *selected)
                                  .selected = selected,
                                  .shared = p->event->series ? result_series_add(p->event->series, selected) : NULL,
                                  .rule_id = p->rule->id,
+                                 .sql = p->rule->sql,
                                  .key = rule_event_key(p->event),
                                  .event = p->event,
                                  .recursive = is_recursive(p->rule->id) };

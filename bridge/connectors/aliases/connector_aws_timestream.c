@@ -7,6 +7,7 @@ const struct connector_type connector_aws_timestream = {
     .server = influxdb_server_settings,
     .action = influxdb_action_settings,
     .inflight = 1000,
+    .stores_points = true,
     .validate = influxdb_validate,
     .open = influxdb_open,
     .close = influx_link_close,

@@ -75,6 +75,7 @@ const struct connector_type connector_datalayers = {
     .server = datalayers_server_schema,
     .action = influxdb_action_settings,
     .inflight = 1000,
+    .stores_points = true,
     .validate = validate,
     .open = open_link,
     .close = influx_link_close,

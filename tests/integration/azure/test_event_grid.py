@@ -6,8 +6,11 @@ from support.azure.cloud import secret_of
 from support.azure.iot import assert_hidden, await_failure, first_arrivals, numbered, payloads
 from support.azure.keep_alive import assert_kept_alive
 from support.mqtt.mqtt_raw import Client
-from support.nodes.data_path import DataPath, action
+from support.nodes.broker import SECURE
+from support.nodes.cluster import Cluster
+from support.nodes.data_path import DataPath, action, rule
 from support.servers.squid import HIDDEN_HOST, Squid
+from support.servers.targets import HttpServer
 from support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("key_vault")    # the shortest group
@@ -98,6 +101,49 @@ def test_an_action_and_a_source_share_the_one_session_that_a_certificate_may_hav
         assert c.message().payload == b"open"
     plant.publish("plc", ("single/a", "1"))
     assert drained(plant, "single") == [] and payloads(grid.messages("single/a")) == [b"1"] and len(grid.logins("single")) == 1
+
+
+def orders_to(target, cloud, grid, name):
+    """A source whose certificate may have one session."""
+    grid.expireSessions(name)
+    grid.limitSessions(name, 1)
+    return (f"{SECURE}\nconnectors.azure_event_grid.grid {{ {by_certificate(cloud, grid, name)} }}\n"
+            f"sources.azure_event_grid.orders {{ connector = grid, parameters.topic = {name}, resource_opts.max_reconnect_interval = 500ms }}\n"
+            f'connectors.http.mes.url = "{target.url}"\nactions.http.mes {{ connector = mes, parameters.body = "${{payload}}" }}\n' +
+            rule("orders", 'SELECT payload FROM "$bridges/azure_event_grid:orders", "$bridges/azure_event_grid:renamed"', "http:mes"))
+
+
+def await_subscription(grid, name, other_than=None):
+    return eventually(lambda: [one["id"] for one in grid.sessionsOf(name) if one["isConnected"] and one["filters"] and one["id"] != other_than])
+
+
+def test_a_source_keeps_its_session_over_a_restart_and_is_not_locked_out_by_a_new_name(cloud, grid):
+    with HttpServer() as target, DataPath(orders_to(target, cloud, grid, "kept")) as b:
+        first, = await_subscription(grid, "kept")
+        assert b.api.get("/connectors/azure_event_grid:grid").json["clean_start"] is False
+        b.stop()
+        grid.publish("kept", "1")
+        b.write_conf(b.conf_file.read_text() + 'node.name = "spare@127.0.0.1"\n')
+        b.start()
+        eventually(lambda: target.taken() == [b"1"])
+        b.change("sources.azure_event_grid.orders", "sources.azure_event_grid.renamed")
+        await_subscription(grid, "kept", first)
+        grid.publish("kept", "2")
+        eventually(lambda: target.taken() == [b"1", b"2"])
+        b.change("sources.azure_event_grid.renamed {", "sources.azure_event_grid.orders { connector = grid, parameters.topic = kept }\n"
+                 "sources.azure_event_grid.renamed { enable = false,")
+        await_failure(b, "azure_event_grid:orders", "another session of this authentication name", "sources")
+
+
+def test_one_node_of_a_cluster_has_the_session_and_another_takes_it_over(cloud, grid):
+    with HttpServer() as target, Cluster(3, orders_to(target, cloud, grid, "moving"), timeout_scale=1) as nodes:
+        session = await_subscription(grid, "moving")
+        for number, node in enumerate(nodes):
+            node.stop()
+            grid.publish("moving", str(number))
+            eventually(lambda number=number: b"%d" % number in target.taken())
+            node.start()
+        assert await_subscription(grid, "moving") == session and not any(login.get("refusal") for login in grid.logins("moving"))
 
 
 @pytest.mark.parametrize("fault", FAULTS)

@@ -14,6 +14,7 @@ PRODUCER, CONSUMER = "azure_event_hub_producer", "azure_event_hub_consumer"
 NOWHERE = {"authority_host": "https://127.0.0.1:1", "managed_identity_endpoint": "http://127.0.0.1:1"}
 LARGE = [b"%d" % n * 300_000 for n in range(6)]
 BY_TOPIC = 'partition_strategy = key_dispatch, message.key = "${topic}"'
+DEFAULT_DISPATCH = {"by_key": "${topic}", "missing_key": "id-${absent}", "empty_key": ""}
 # Kafka's errors. librdkafka reports the first, and retries the second by itself.
 PARTITION_FAULTS = {"unknown_error": -1, "no_replicas": 19}
 TOO_LARGE, INVALID_PRODUCER_ID_MAPPING = 10, 49
@@ -33,6 +34,8 @@ def node(cloud, hubs, proxies):
                         'kafka_ext_headers = [{ kafka_ext_header_key = site, kafka_ext_header_value = north }]', partitions=4)
         conf += producer("large", "max_batch_bytes = 10MB", one_batch(len(LARGE)) + ", batch_bytes = 10MB")
         conf += producer("spread", 'max_batch_bytes = 10KB, partition_strategy = key_dispatch, message.key = "${topic}"', one_batch(16), partitions=4)
+        for name, key in DEFAULT_DISPATCH.items():
+            conf += producer(name, f'message.key = "{key}"', partitions=4)
         conf += producer("packed", "compression = gzip") + producer("slowed") + producer("forgotten")
         conf += producer("revoked") + producer("renewed", connector=hubs.connector(cloud.identity("renewed", "workload_identity")))
         for name in PARTITION_FAULTS:
@@ -73,6 +76,20 @@ def test_a_key_keeps_its_partition_and_each_event_has_an_identity(node, hubs):
     assert len({event["partition"] for event in events}) > 1 and len({event["headers"]["record-id"] for event in events}) == 24
     assert {event["headers"]["site"] for event in events} == {"north"}
     assert all(request["isIdempotent"] for request in hubs.front.produced("keyed"))
+
+
+@pytest.mark.parametrize("name", DEFAULT_DISPATCH)
+def test_by_default_a_key_keeps_its_partition_and_without_one_a_publisher_does(node, hubs, name):
+    for turn in range(2):
+        for group in range(6):
+            publisher, topic = (f"any{turn}", f"{name}/{group}") if name == "by_key" else (f"plc{group}", name)
+            node.publish(publisher, *((topic, [group, 3 * turn + n]) for n in range(3)))
+        assert node.drained(f"{PRODUCER}:{name}") == []
+    events = [(*json.loads(event["payload"]), event["partition"]) for event in hubs.read(name)]
+    for group in range(6):
+        numbers, partitions = zip(*(event[1:] for event in events if event[0] == group))
+        assert numbers == tuple(range(6)) and len(set(partitions)) == 1
+    assert len({partition for *_, partition in events}) > 1
 
 
 def test_a_bridge_in_emqxs_old_form_delivers(node, hubs):

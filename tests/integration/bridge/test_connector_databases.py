@@ -3,7 +3,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.nodes.data_path import DataPath, action, one_batch
+from support.mqtt.mqtt_raw import PUBACK, PUBREC, Client, publish
+from support.nodes.data_path import DataPath, action, one_batch, rule
 from support.servers.databases import RedisCluster, Sentinel
 from support.waiting import eventually
 
@@ -181,6 +182,42 @@ def test_influxdb_converts_the_timestamp_to_each_precision(targets):
             assert b.drained(f"influxdb:at_{p}") == []
             assert influx.server.query(f"SELECT v FROM at_{p}", epoch="ns")[0]["values"] == [
                 [1700000000 * 10 ** 9 + (0 if p == "s" else 123 * 10 ** 6), 1], [1800000000 * 10 ** 9, 2]]
+
+
+def default_influx_action(influx, name, syntax, select):
+    return action("influxdb", name, influx.connector(name, influx.server.port, False), f'write_syntax = """{syntax} """', select=select)
+
+
+@pytest.mark.parametrize("qos, time", [(1, ""), (1, "${timestamp}"), (2, "${publish_received_at}")])
+def test_influxdb_keeps_each_message_of_a_burst_and_two_rules_make_one_point(targets, qos, time):
+    influx, name, count = targets["influxdb"], f"burst_{len(time)}", 300
+    times = "timestamp, publish_received_at"
+    influx.server.query(f"DROP MEASUREMENT {name}")
+    conf = (default_influx_action(influx, name, f"{name} a=${{a}},b=${{b}} {time}", f"int(payload) AS a, {times}") +
+            rule("second", f'SELECT int(payload) AS b, {times} FROM "{name}"', f"influxdb:{name}") + "mqtt.max_awaiting_rel = 1000")
+    with DataPath(conf) as b, Client(b.port()) as c:
+        c.connect("d", clean=False, properties=[("session_expiry_interval", 60)])
+        for first in range(0, count, 30):    # within the Receive Maximum
+            c.send_bytes(*(publish(name, b"%d" % n, qos, n + 1, 5) for n in range(first, first + 30)))
+            for n in range(first, first + 30):
+                assert c.wait_for(PUBACK if qos == 1 else PUBREC).code < 0x80
+            if qos == 2:
+                c.send_bytes(*(bytes([0x62, 2]) + (n + 1).to_bytes(2, "big") for n in range(first, first + 30)))
+        assert b.drained(f"influxdb:{name}") == []
+    assert sorted(row[1:] for row in influx.server.query(f"SELECT a, b FROM {name}")[0]["values"]) == [[n, n] for n in range(count)]
+
+
+def test_influxdb_keeps_each_row_of_a_foreach_and_the_meaning_of_a_users_time(targets):
+    influx = targets["influxdb"]
+    influx.server.query("DROP MEASUREMENT items")
+    conf = (default_influx_action(influx, "items", "items v=${item}", "1 AS item") + rule("each", 'FOREACH payload DO item FROM "each"', "influxdb:items") +
+            default_influx_action(influx, "own", "own ${payload}=1 ${timestamp}\n own,of=name ${payload}=1 ${at}",
+                                  "payload, 1700000000123 AS timestamp, 5 AS at"))
+    with DataPath(conf) as b:
+        b.publish("d", ("each", list(range(200))), ("own", "a"), ("own", "b"))
+        assert b.drained("influxdb:items") == b.drained("influxdb:own") == []
+    assert sorted(v for _, v in influx.server.query("SELECT v FROM items")[0]["values"]) == list(range(200))
+    assert influx.server.query("SELECT a, b FROM own", epoch="ns")[0]["values"] == [[5 * 10 ** 6, 1, 1], [1700000000123 * 10 ** 6, 1, 1]]
 
 
 def test_influxdb_syntax_and_values_that_line_protocol_cannot_carry(targets):

@@ -160,8 +160,21 @@ def test_elasticsearch_gets_the_users_bytes_and_influxdb_3_its_own_path(server):
         assert b.drained("influxdb:v3") == []
     posts = {path: (headers, body) for method, path, headers, body, _ in server.requests if method == "POST"}
     assert posts["/_bulk"][1].split(b"\n")[1] == b'{"t": 21.1,  "n": 18446744073709551615, "z": "\\u0000"}'
-    headers, body = posts["/api/v3/write_lp?db=plant&precision=millisecond"]
-    assert (headers["authorization"], body) == ("Bearer t", b"m v=1 5\n")
+    headers, body = posts["/api/v3/write_lp?db=plant&precision=nanosecond"]
+    assert (headers["authorization"], body) == ("Bearer t", b"m v=1 5000000\n")
+
+
+def test_influxdb_gets_the_same_time_again_after_a_restart(server):
+    server.answer = lambda request: 503 if b"v=" in request[3] else 204
+    with DataPath(action("influxdb", "again", f'server = "127.0.0.1:{server.port}", parameters.bucket = b', 'write_syntax = "m v=1"')) as b:
+        before_ms = time.time_ns() // 10 ** 6
+        b.publish("d", ("again", ""))
+        eventually(lambda: any(request[3] for request in server.requests))
+        b.kill9()
+        server.answer = lambda request: 204
+        assert b.start().drained("influxdb:again") == []
+    first, *repeats = [request[3] for request in server.requests if request[3]]
+    assert set(repeats) == {first} and before_ms * 10 ** 6 <= int(first.split()[2]) <= time.time_ns()
 
 
 def test_two_actions_share_a_rotating_file(tmp_path):

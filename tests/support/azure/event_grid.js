@@ -1,5 +1,6 @@
 // The MQTT broker of an Event Grid namespace: X.509 or Entra logins, re-authentication, and the service's limits.
 //
+// A persistent session keeps its messages, counts against its client's limit, and lasts until expireSessions().
 // A client is named by its certificate's CN or its Entra client ID. Topics with a level that contains ":" are outside its
 // topic spaces. Faults, by client: busy (CONNACK), quota and unspecified (PUBACK), cut_before and cut_after (storing a message).
 'use strict';
@@ -42,19 +43,24 @@ exports.start = async ({ cas }) => {
     function onConnect(connection, packet) {
         const byToken = packet.properties?.authenticationMethod !== undefined;
         const client = byToken ? clientOfToken(packet.properties) : packet.username === connection.certificateName && packet.username;
-        const refusal = refusalOf(client, packet);
+        const refusal = refusalOf(client, packet), before = sessions.get(packet.clientId);
+        const resumed = !refusal && !packet.clean && before?.isPersistent ? before : undefined;
         const properties = { maximumQoS: 1, retainAvailable: false, maximumPacketSize: PACKET_MAX, topicAliasMaximum: 10,
                              subscriptionIdentifiersAvailable: false, ...byToken && { authenticationMethod: METHOD } };
 
         connection.login = { refusal, version: connection.version, reauthentications: 0 };
         record(logins, client || packet.username, connection.login);
-        connection.send({ cmd: 'connack', reasonCode: CODE[refusal] ?? 0, returnCode: refusal ? 5 : 0, properties });
+        connection.send({ cmd: 'connack', reasonCode: CODE[refusal] ?? 0, returnCode: refusal ? 5 : 0, properties,
+                          sessionPresent: resumed !== undefined });
         if (refusal)
             return connection.end('refused');
-        if (sessions.has(packet.clientId))
-            disconnect(sessions.get(packet.clientId), 'takenOver');
-        sessions.set(packet.clientId, Object.assign(connection, { client, id: packet.clientId, filters: [],
-                                                                  token: packet.properties?.authenticationData }));
+        if (before && !before.ending)
+            disconnect(before, 'takenOver');
+        sessions.set(packet.clientId, Object.assign(connection, {
+            client, id: packet.clientId, filters: resumed?.filters ?? [], unacknowledged: resumed?.unacknowledged ?? new Map(),
+            isPersistent: connection.version === 5 ? packet.properties?.sessionExpiryInterval > 0 : !packet.clean,
+            token: packet.properties?.authenticationData }));
+        connection.unacknowledged.forEach(message => connection.send(message));
     }
 
     function onAuth(connection, { reasonCode, properties }) {
@@ -67,8 +73,12 @@ exports.start = async ({ cas }) => {
 
     function route(topic, payload, properties) {
         for (const session of sessions.values()) {
-            if (session.filters.some(filter => matches(filter, topic)))
-                session.send({ cmd: 'publish', topic, payload, properties, qos: 1, messageId: ++lastId % 65535 + 1 });
+            if (!session.filters.some(filter => matches(filter, topic)))
+                continue;
+            const message = { cmd: 'publish', topic, payload, properties, qos: 1, messageId: ++lastId % 65535 + 1 };
+
+            session.unacknowledged.set(message.messageId, message);
+            session.send(message);
         }
     }
 
@@ -104,7 +114,7 @@ exports.start = async ({ cas }) => {
     function onSubscribe(connection, { messageId, subscriptions, properties }) {
         if (properties?.userProperties || properties?.subscriptionIdentifier || subscriptions.some(({ qos }) => qos === 2))
             return disconnect(connection, 'protocolError');
-        connection.filters.push(...subscriptions.map(({ topic }) => topic));
+        connection.filters = [...new Set([...connection.filters, ...subscriptions.map(({ topic }) => topic)])];
         connection.send({ cmd: 'suback', messageId, granted: subscriptions.map(({ qos }) => qos) });
     }
 
@@ -121,12 +131,16 @@ exports.start = async ({ cas }) => {
             onSubscribe(connection, packet);
         else if (packet.cmd !== 'puback' || packet.reasonCode)
             disconnect(connection, 'protocolError');
+        else
+            connection.unacknowledged.delete(packet.messageId);
     }
 
     function closed(connection) {
         if (connection.login)
             connection.login.ending = connection.ending;
-        if (sessions.get(connection.id) === connection)
+        const isKept = connection.isPersistent && connection.farewell?.properties?.sessionExpiryInterval !== 0;
+
+        if (sessions.get(connection.id) === connection && !isKept)
             sessions.delete(connection.id);
     }
 
@@ -136,11 +150,15 @@ exports.start = async ({ cas }) => {
         inject: faults.inject,
         heal: faults.heal,
         limitSessions: (client, count) => void sessionLimits.set(client, count),
+        expireSessions: client => sessions.forEach((one, id) => one.client === client && sessions.delete(id)),
         limitRate: (client, perSecond) => void rates.set(client, perSecond),
         // [{payload (Base64), qos, userProperties}]
         messages: topic => messages.get(topic) ?? [],
         // [{refusal, version, reauthentications, ending}]
         logins: client => logins.get(client) ?? [],
+        // [{id, filters, isConnected}]
+        sessionsOf: client => [...sessions.values()].filter(one => one.client === client)
+            .map(({ id, filters, ending }) => ({ id, filters, isConnected: !ending })),
         filters: () => [...sessions.values()].flatMap(session => session.filters),
         publish: (topic, payload) => route(topic, Buffer.from(payload)),
         passSdk: options => require('./sdk_event_grid').pass(grid, options),

@@ -38,6 +38,7 @@ async function listen({ handle, closed = () => {}, cas = [], path = '/$iothub/we
         const connection = {
             certificateName: socket.authorized ? socket.getPeerCertificate().subject?.CN : undefined,
             ending: undefined,    // why the connection ended
+            farewell: undefined,    // the client's DISCONNECT
             send: packet => connection.ending || stream.write(mqttPacket.generate(packet, { protocolVersion: connection.version })),
             end(reason) {
                 connection.ending ??= reason;
@@ -55,7 +56,7 @@ async function listen({ handle, closed = () => {}, cas = [], path = '/$iothub/we
             if (packet.cmd === 'pingreq')
                 connection.send({ cmd: 'pingresp' });
             else if (packet.cmd === 'disconnect')
-                connection.end('disconnect');
+                Object.assign(connection, { farewell: packet }).end('disconnect');
             else
                 handle(connection, packet);
         });
