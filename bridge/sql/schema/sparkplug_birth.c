@@ -15,6 +15,8 @@ enum { INDEX_VERSION = 1, SINCE_AT = 1, COUNT_AT = 9, HEAD_BYTES = 13, ENTRY_BYT
 
 enum { DECODED_MAX_BYTES = 128 * 1024 * 1024 }; /* memory for decoding one birth */
 
+constexpr size_t STORED_MAX_BYTES = 512 * KIB; /* of a row in a replicated table */
+
 /* ---- topics ---- */
 
 /* Removes the last level from *topic and returns it. */
@@ -122,12 +124,44 @@ static bool name_of(const struct value *metric, struct view *out)
     return true;
 }
 
+uint64_t sparkplug_metric_key(uint64_t outer_key, const struct value *metric)
+{
+    struct view name = VIEW("");
+    uint8_t     outer[sizeof(outer_key)];
+
+    (void)le_put(outer, outer_key, sizeof(outer));
+    (void)name_of(metric, &name);
+    return fnv_add(fnv_add(FNV_BASIS, (struct view){ (const char *)outer, sizeof(outer) }), name);
+}
+
+static uint8_t datatype_of(const struct value *metric)
+{
+    const struct value *type = map_find(metric, VIEW("datatype"));
+
+    return type && type->type == VALUE_INT && type->number <= UINT8_MAX ? (uint8_t)type->number : 0;
+}
+
+/* Appends an entry for each member of the metrics' templates, at any depth. */
+static void collect_members(const struct value *metrics, uint64_t outer_key, struct buffer *entries)
+{
+    for (size_t i = 0; i < metrics->count; i++) {
+        const struct value *metric = &metrics->items[i], *instance = map_find(metric, VIEW("template_value"));
+        const struct value *members = instance ? map_find(instance, VIEW("metrics")) : nullptr;
+        struct entry        entry = { .key = sparkplug_metric_key(outer_key, metric), .datatype = datatype_of(metric) };
+
+        if (outer_key)
+            buffer_append(entries, &entry, sizeof(entry));
+        if (members)
+            collect_members(members, entry.key, entries);
+    }
+}
+
 static size_t collect_entries(const struct value *metrics, struct entry *entries, struct buffer *names)
 {
     size_t count = 0;
 
     for (size_t i = 0; i < metrics->count; i++) {
-        const struct value *metric = &metrics->items[i], *type = map_find(metric, VIEW("datatype"));
+        const struct value *metric = &metrics->items[i];
         struct entry        entry = { .name_at = (uint32_t)buffer_len(names) };
         struct view         name;
 
@@ -135,7 +169,7 @@ static size_t collect_entries(const struct value *metrics, struct entry *entries
             continue;
         buffer_append_view(names, name);
         entry.name_len = (uint16_t)name.len;
-        entry.datatype = type && type->type == VALUE_INT && type->number <= UINT8_MAX ? (uint8_t)type->number : 0;
+        entry.datatype = datatype_of(metric);
         entry.key = key_of_name(name);
         entries[count++] = entry;
         entry.is_alias = alias_of(metric, &entry.key);
@@ -148,14 +182,21 @@ static size_t collect_entries(const struct value *metrics, struct entry *entries
 static void write_index(const struct value *payload, uint64_t since_ms, struct buffer *out)
 {
     const struct value *metrics = map_find(payload, VIEW("metrics"));
-    struct buffer       names = { 0 };
+    struct buffer       names = { 0 }, members = { 0 };
     struct entry       *entries;
     size_t              count;
 
     if (!metrics || metrics->type != VALUE_LIST || metrics->count == 0)
         return;
-    entries = mem_alloc(2 * metrics->count * sizeof(*entries));
+    collect_members(metrics, 0, &members);
+    entries = mem_alloc(2 * metrics->count * sizeof(*entries) + buffer_len(&members));
     count = collect_entries(metrics, entries, &names);
+    if (count > 0 && buffer_len(&members) > 0 &&
+        HEAD_BYTES + (count + buffer_len(&members) / sizeof(*entries)) * ENTRY_BYTES + buffer_len(&names) <=
+            STORED_MAX_BYTES) {
+        memcpy(entries + count, buffer_view(&members).p, buffer_len(&members));
+        count += buffer_len(&members) / sizeof(*entries);
+    }
     qsort(entries, count, sizeof(*entries), compare_entries);
     if (count > 0) {
         put_le(out, INDEX_VERSION, 1);
@@ -171,6 +212,7 @@ static void write_index(const struct value *payload, uint64_t since_ms, struct b
         buffer_append_view(out, buffer_view(&names));
     }
     buffer_fini(&names);
+    buffer_fini(&members);
     free(entries);
 }
 
@@ -241,6 +283,13 @@ bool sparkplug_index_find(struct view index, const struct value *metric, struct 
         return true;
     return name_of(metric, &name) && find_entry(index, &(struct entry){ .key = key_of_name(name) }, out) &&
            view_eq(out->name, name);
+}
+
+uint8_t sparkplug_index_member_type(struct view index, uint64_t key)
+{
+    struct sparkplug_metric found;
+
+    return find_entry(index, &(struct entry){ .key = key }, &found) ? found.datatype : 0;
 }
 
 /* ---- shared copies ---- */

@@ -8,7 +8,8 @@
  *      entry: key (u64) | offset of the name (u32) | its length (u16) | data type (u8) | is_alias (u8)
  *
  * The key is the metric's alias, or the FNV-1a hash of its name. A metric with an alias has both entries. `since` is the Unix time
- * in milliseconds of the first birth in a row with these metrics.
+ * in milliseconds of the first birth in a row with these metrics. A member of a template has an entry without a name, and the key
+ * of sparkplug_metric_key(). A birth that would be too large to store with those entries has none.
  *
  * Threads    any.
  */
@@ -46,6 +47,10 @@ bool sparkplug_index_write(const struct message *birth, struct buffer *out, char
 bool sparkplug_index_has_same_metrics(struct view a, struct view b);
 /* Looks up a decoded metric by its alias, or else by its name. */
 bool sparkplug_index_find(struct view index, const struct value *metric, struct sparkplug_metric *out);
+/* `outer_key` is that of the metric whose template has this one as a member; 0: there is none. */
+uint64_t sparkplug_metric_key(uint64_t outer_key, const struct value *metric);
+/* 0: the birth has no such member. */
+uint8_t sparkplug_index_member_type(struct view index, uint64_t key);
 
 /* An immutable copy with a reference count. NULL stands for the empty index. */
 struct sparkplug_index *sparkplug_index_new(struct view bytes);

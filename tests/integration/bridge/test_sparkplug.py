@@ -164,6 +164,27 @@ def test_a_rule_may_change_either_form_of_a_value(field):
         assert c.message().payload == payload(("Speed", 2, INT16, 5), ("Other", 3, INT16, 8))
 
 
+def template(name, *members):
+    """A metric whose template has these members, which are as in payload()."""
+    body = b"\x0a" + varint(len(name)) + name.encode() + b"\x92\x01" + varint(len(payload(*members))) + payload(*members)
+    return b"\x12" + varint(len(body)) + body
+
+
+def test_members_of_templates_get_their_types_from_the_birth():
+    with Broker(DECODING) as b, client(b, "reader", "decoded") as c:
+        c.publish(BIRTH, template("Axis", ("Offset", None, INT16, 0)) + template("Counter", ("Offset", None, UINT16, 0)), 1)
+        c.publish(DATA, b"".join(template(name, ("Offset", None, None, 65524)) for name in ("Counter", "Axis")), 0)
+        assert [m["value"]["metrics"][0]["value"] for m in json.loads(c.message().payload)["metrics"]] == [65524, -12]
+
+
+@pytest.mark.parametrize("path", ("value.metrics[0].value", "template_value.metrics[0].int_value"))
+def test_a_rule_may_change_either_form_of_a_member(path):
+    sql = f"SELECT spb_encode(first(jq('.metrics[0].{path} = 5', spb_decode(payload)))) AS out FROM \"{DATA}\""
+    with Broker(rule("change", sql, "changed")) as b, client(b, "reader", "changed") as c:
+        c.publish(DATA, template("Axis", ("Offset", None, INT16, 65529), ("Other", None, INT16, 8)), 0)
+        assert c.message().payload == template("Axis", ("Offset", None, INT16, 5), ("Other", None, INT16, 8))
+
+
 @pytest.mark.slow
 def test_a_birth_is_known_on_every_node():
     with Cluster(3, DECODING) as nodes:
