@@ -274,6 +274,12 @@ static bool collected_is_whole(const struct accumulator *a)
 
 /* ---- accumulators ---- */
 
+/* A double holds every integer below 2^53. */
+static bool is_exact(double whole)
+{
+    return fabs(whole) < 0x1p53;
+}
+
 enum aggregate aggregate_find(struct view name)
 {
     static const char *const names[] = {
@@ -371,7 +377,7 @@ void accumulator_add(struct accumulator *a, enum aggregate kind, double x, int64
                                .last = x,
                                .first_ms = time_ms,
                                .last_ms = time_ms,
-                               .fractions = x != floor(x) };
+                               .fractions = x != floor(x) || !is_exact(x) };
 
     accumulator_merge(a, kind, &one);
     if (kind == AGGREGATE_PERCENTILE)
@@ -405,8 +411,10 @@ void accumulator_merge(struct accumulator *a, enum aggregate kind, const struct 
         a->last = other->last;
         a->last_ms = other->last_ms;
     }
-    a->sum += other->sum;
     a->fractions |= other->fractions;
+    a->sum += other->sum;
+    if (!a->fractions && !is_exact(a->sum)) /* later numbers must not hide that */
+        a->sum = NAN;
     a->count += other->count;
     for (uint32_t i = 0; digest && i < digest->count; i++)
         digest_add(a, digest->all[i].mean, digest->all[i].weight);
@@ -420,9 +428,16 @@ static struct value real(double x)
 /* Whole where all that was counted was. */
 static struct value number(const struct accumulator *a, double x)
 {
-    if (!a->fractions && fabs(x) < 9e15)
+    if (!a->fractions && is_exact(x))
         return value_int((int64_t)x);
     return real(x);
+}
+
+bool accumulator_has_overflowed(const struct accumulator *a, enum aggregate kind)
+{
+    if (kind == AGGREGATE_CHANGE)
+        return !a->fractions && !is_exact(a->last - a->first);
+    return (kind == AGGREGATE_SUM || kind == AGGREGATE_INCREASE) && !isfinite(a->sum);
 }
 
 struct value accumulator_result(const struct accumulator *a, enum aggregate kind, double percent)

@@ -41,7 +41,7 @@ struct accumulator {
     double         sum, mean, squares;    /* squares: of the distances from the mean */
     double         min, max, first, last;
     int64_t        first_ms, last_ms;
-    bool           fractions;             /* not all were whole */
+    bool           fractions;             /* not all were whole and below 2^53 */
     bool           is_heap;               /* collected values wait for accumulator_sort_collected() */
     uint32_t       extra_len;             /* bytes */
     void *
@@ -65,6 +65,13 @@ static inline bool aggregate_takes_number(enum aggregate kind)
 {
     return kind != AGGREGATE_COUNT && kind != AGGREGATE_COUNT_DISTINCT && kind != AGGREGATE_TIME_IN_STATE &&
            kind != AGGREGATE_COLLECT && !aggregate_keeps_value(kind);
+}
+
+/* Its result is an integer, or depends on the last digits of one. */
+static inline bool aggregate_needs_all_digits(enum aggregate kind)
+{
+    return kind == AGGREGATE_SUM || kind == AGGREGATE_MIN || kind == AGGREGATE_MAX || kind == AGGREGATE_CHANGE ||
+           kind == AGGREGATE_RATE || kind == AGGREGATE_INCREASE;
 }
 
 /* The text counts only while there is no number. */
@@ -95,6 +102,8 @@ struct view collected_take_last(struct view *rest, int64_t *time_ms);
 void accumulator_merge(struct accumulator *a, enum aggregate kind, const struct accumulator *other);
 /* percent: of a percentile. Null where there is nothing to tell. Not for the kinds that keep values. A text lies in `a`. */
 struct value accumulator_result(const struct accumulator *a, enum aggregate kind, double percent);
+/* Whether the result is an integer that has lost digits, or a sum beyond the range of a float. */
+bool accumulator_has_overflowed(const struct accumulator *a, enum aggregate kind);
 
 void accumulator_save(struct accumulator *a, struct buffer *out);
 /* Into one that is all zero. False: damaged. */

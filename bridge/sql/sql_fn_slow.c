@@ -4,6 +4,7 @@
  * A rule that calls one of them is not evaluated on a worker (rule_slow.h).
  */
 #include "bridge/sql/completion.h"
+#include "bridge/sql/jq_integers.h"
 #include "bridge/sql/jq_pool.h"
 #include "bridge/sql/schema/registry.h"
 #include "bridge/sql/schema/schema.h"
@@ -23,6 +24,23 @@ static bool run_program(struct eval *e, struct view program, struct view json, u
     return st == ST_OK || eval_fail(e, "jq: %s", why);
 }
 
+/* libjq rounds large integers as it reads them. That is harmless if the program has the same results with texts in their place. */
+static bool check_large_integers(struct eval *e, struct view program, struct view json, uint64_t ms,
+                                 struct view results)
+{
+    struct buffer quoted = { 0 }, again = { 0 };
+    struct view   large = jq_quote_large_integers(json, &quoted);
+    bool          is_unused = large.len == 0 || (run_program(e, program, buffer_view(&quoted), ms, &again) &&
+                                                 view_eq(buffer_view(&again), results));
+
+    buffer_fini(&quoted);
+    buffer_fini(&again);
+    if (is_unused || (e->status != ST_OK && !eval_recover(e)))
+        return is_unused;
+    return eval_fail(e, "jq: the program uses an integer that jq would round, such as %.*s",
+                     (int)min_size(large.len, 30), large.p);
+}
+
 /* jq(program, json [, milliseconds]): the list of its results. */
 FN(jq)
 {
@@ -38,7 +56,9 @@ FN(jq)
     if (!text_add_value(e, &c->args[1]) || !text_keep(e, &json))
         return false;
     buffer_init(&results);
-    ok = run_program(e, program, json.string, ms > 0 ? (uint64_t)ms : 0, &results);
+    ms = ms > 0 ? ms : 0;
+    ok = run_program(e, program, json.string, (uint64_t)ms, &results) &&
+         (!e->is_strict || check_large_integers(e, program, json.string, (uint64_t)ms, buffer_view(&results)));
     if (ok) {
         text_begin(e);
         ok = text_add(e, buffer_view(&results)) && text_keep(e, &json) && json_read(e, json.string, out) == ST_OK;

@@ -52,6 +52,21 @@ static bool identify_value(struct eval *e, struct value *v)
     return give_int((int64_t)fnv_add(FNV_BASIS, buffer_view(&e->text)), v);
 }
 
+/* Accumulators compute with doubles, which would round such an integer. */
+static bool check_digits(struct eval *e, const struct value *v)
+{
+    struct value n = *v;
+    struct view  digits;
+
+    if ((v->type == VALUE_STRING && !integer_read(v->string, &n)) || !value_is_integer(&n) ||
+        fabs(real_of(&n)) < 0x1p53)
+        return true;
+    return value_to_string(e, &n, &digits) &&
+           eval_fail(e,
+                     "an aggregate would round the integer %.*s; use last_value() to keep it, or float() to round it",
+                     (int)min_size(digits.len, 30), digits.p);
+}
+
 static bool convert_argument(struct eval *e, enum aggregate kind, struct value *v)
 {
     if (value_is_none(v) || aggregate_keeps_value(kind) || kind == AGGREGATE_COLLECT)
@@ -64,7 +79,7 @@ static bool convert_argument(struct eval *e, enum aggregate kind, struct value *
         return true;
     if (kind == AGGREGATE_TIME_IN_STATE)
         return v->type == VALUE_BOOL || eval_fail(e, "time_in_state() wants a condition");
-    return value_to_measure(e, v, v);
+    return (!aggregate_needs_all_digits(kind) || check_digits(e, v)) && value_to_measure(e, v, v);
 }
 
 bool aggregate_argument(struct eval *e, const struct aggregate_call *a, struct value *out)

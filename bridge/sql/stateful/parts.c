@@ -317,6 +317,8 @@ static bool result_of(struct eval *e, const struct aggregate_call *a, const stru
     struct value copy;
     struct view  unused;
 
+    if (accumulator_has_overflowed(all, a->kind))
+        return eval_fail(e, "a sum or a difference is too large to keep all its digits");
     *out = is_record ? value_string((struct view){ all->extra, all->extra_len }) : accumulator_result(all, a->kind, a->parameter);
     if (out->type != VALUE_STRING)
         return true;

@@ -42,6 +42,19 @@ def test_the_profile_or_one_setting_chooses_the_dialect(conf, alerts):
     assert [result["t"] for result in answer.json] == alerts
 
 
+def test_jq_fails_only_where_it_would_round_an_integer():
+    payload = '{"serial":340434161094042557,"t":1e300,"n":9007199254740992,"note":"\\"340434161094042557"}'
+    with Broker(STANDARD) as b:
+        api = Api(b).login()
+
+        def result(program):
+            return api.post("/rule_test", {"sql": f"SELECT jq('{program}', payload) AS r FROM t", "context": {"topic": "t", "payload": payload}})
+
+        assert result(".t, .n, .note").json == {"r": [1e300, 2**53, '"340434161094042557']}
+        for program in (".serial", ".serial % 10", "select(.serial == 340434161094042558) | .t"):
+            assert "jq would round, such as 340434161094042557" in result(program).text
+
+
 def test_a_batch_of_wide_records_has_every_value(targets):
     pg, columns, count = targets["pgsql"], [f"t{i}" for i in range(150)], 300
     pg.server.query(f"DROP TABLE IF EXISTS wide; CREATE TABLE wide ({', '.join(f'{column} int' for column in columns)})")

@@ -30,6 +30,26 @@ static void test_tumbling(void **state)
     end(&b);
 }
 
+static void test_an_integer_keeps_its_digits_or_is_refused(void **state)
+{
+    struct bench b;
+
+    (void)state;
+    begin(&b, "SELECT max(payload) AS hi, sum(payload) AS s FROM x GROUP BY TumblingWindow(second, 10)", 100000);
+    add(&b, "", "340434161094042557", 1000);
+    expect_now(&b, "<bad value>");
+    add(&b, "", "9007199254740991", 2000);
+    expect(&b, 10000, "{hi:9007199254740991,s:9007199254740991}");
+    add(&b, "", "9007199254740991", 11000);
+    add(&b, "", "2", 12000);
+    add(&b, "", "-9007199254740991", 13000);
+    expect(&b, 20000, "<the values of a window are too large>");
+    add(&b, "", "1e300", 21000);
+    add(&b, "", "1e300", 22000);
+    expect(&b, 30000, "{hi:1e+300,s:2e+300}");
+    end(&b);
+}
+
 static void test_hopping_with_late_messages(void **state)
 {
     struct bench b;
@@ -443,6 +463,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_tumbling),
+        cmocka_unit_test(test_an_integer_keeps_its_digits_or_is_refused),
         cmocka_unit_test(test_hopping_with_late_messages),
         cmocka_unit_test(test_the_watermark_waits_for_a_site_until_it_is_given_up),
         cmocka_unit_test(test_memory_is_bounded_and_results_say_so),
