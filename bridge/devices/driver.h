@@ -41,6 +41,8 @@ struct driver {
      * is wrong. A wrong device is not started, and a wrong tag is left out. check_device() runs before there are tags. */
     bool (*check_device)(const struct device_settings *s, const char **key, struct buffer *why);
     bool (*check_tag)(const struct device_settings *s, const struct tag *t, const char **key, struct buffer *why);
+    /* The type of a checked tag's raw values. NULL: what its key `type` says, unless device_tag_type() is called. */
+    enum tag_type (*type_of)(const struct tag *t);
 
     /* Optional; once in the driver process, before any device. */
     void (*init)(void);
@@ -129,6 +131,8 @@ void device_clock_offset(struct device *d, int64_t offset_ms);
 void device_certificate_end(struct device *d, const char *which, int64_t unix_ms);
 /* The period that the device has granted for a tag. Sent with the next commit. */
 void device_revised_period(struct device *d, uint32_t tag, uint32_t period_ms);
+/* For a device that tells the types of its tags. Sent with the next commit. */
+void device_tag_type(struct device *d, uint32_t tag, enum tag_type type);
 
 /* ---- requests ---- */
 

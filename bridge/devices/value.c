@@ -117,6 +117,11 @@ static bool is_long_number(const json_t *json)
            strspn(text.p + mark, "0123456789+-.eE") == text.len - mark;
 }
 
+bool json_is_text(const json_t *json)
+{
+    return json_is_string(json) && !is_long_number(json);
+}
+
 static bool read_number(const json_t *json, long double *out)
 {
     if (json_is_integer(json))
@@ -178,7 +183,7 @@ enum command_result tag_value_from_json(const json_t *json, enum tag_type type, 
     long double n;
 
     if (type == TAG_STRING) {
-        if (!json_is_string(json) || is_long_number(json))
+        if (!json_is_text(json))
             return COMMAND_INVALID;
         *out = (struct tag_value){ .kind = TAG_VALUE_STRING, .text = json_string_view(json) };
         return COMMAND_OK;
@@ -193,8 +198,15 @@ enum command_result tag_value_from_json(const json_t *json, enum tag_type type, 
     }
     if (!read_number(json, &n))
         return COMMAND_INVALID;
-    if (type != TAG_F32 && type != TAG_F64)
-        return !rounding && convert_exactly(json, type, out) ? COMMAND_OK : convert_integer(n, type, rounding, out);
+    if (type != TAG_F32 && type != TAG_F64) {
+        enum command_result result;
+
+        if (!rounding && convert_exactly(json, type, out))
+            return COMMAND_OK;
+        result = convert_integer(n, type, rounding, out);
+        /* With a point or an exponent, it was read as a double, and its last digits are lost. */
+        return result == COMMAND_OK && !rounding && fabsl(n) >= 0x1p53L ? COMMAND_INVALID : result;
+    }
     if (type == TAG_F32 ? !isfinite((float)n) : !isfinite((double)n))
         return COMMAND_OUT_OF_RANGE;
     *out = (struct tag_value){ .kind = types[type].kind, .real = type == TAG_F32 ? (float)n : (double)n };

@@ -74,7 +74,24 @@ const char *command_result_name(enum command_result result);
 /* ---- the types that several drivers have ---- */
 
 #define TAG_TYPE_WORDS "bool u8 i8 u16 i16 u32 i32 u64 i64 f32 f64 string"
-enum tag_type { TAG_BOOL, TAG_U8, TAG_I8, TAG_U16, TAG_I16, TAG_U32, TAG_I32, TAG_U64, TAG_I64, TAG_F32, TAG_F64, TAG_STRING };
+enum tag_type {
+    TAG_BOOL,
+    TAG_U8,
+    TAG_I8,
+    TAG_U16,
+    TAG_I16,
+    TAG_U32,
+    TAG_I32,
+    TAG_U64,
+    TAG_I64,
+    TAG_F32,
+    TAG_F64,
+    TAG_STRING,
+    /* Only a driver states these: RFC 3339 text; an array or a structure; none is known. */
+    TAG_TIME,
+    TAG_COMPOUND,
+    TAG_UNKNOWN
+};
 
 /* One of TAG_TYPE_WORDS, in any letter case. */
 MUST_USE bool tag_type_parse(const char *word, enum tag_type *out);
@@ -93,6 +110,8 @@ struct rounding {
  * fraction is invalid for an integer if `rounding` is NULL. A string is borrowed from `json`. */
 MUST_USE enum command_result tag_value_from_json(const json_t *json, enum tag_type type,
                                                  const struct rounding *rounding, struct tag_value *out);
+/* A string, and not a number beyond 64 bits, which a command's JSON also holds as one. */
+bool json_is_text(const json_t *json);
 /* False: it is no number. A boolean is none. */
 MUST_USE bool tag_value_number(const struct tag_value *v, double *out);
 

@@ -8,6 +8,7 @@
 #include "bridge/edge_node/reporter.h"
 #include "bridge/edge_node/settings.h"
 #include "bridge/sql/schema/sparkplug_birth.h"
+#include "bridge/sql/schema/sparkplug_integer.h"
 #include "bridge/sql/sql_parts.h"
 #include "broker/core/routing/publish.h"
 #include "broker/lib/base/clock.h"
@@ -44,7 +45,7 @@ void edge_commands_follow_devices(void)
         put_le_view(&entry, view_of(s->topic), 2);
         for (const struct tag *t = s->tags; t < s->tags + s->tag_count; t++) {
             put_le(&entry, tag_alias(view_of(s->name), view_of(t->name)), 8);
-            put_le(&entry, tag_declared_datatype(s, t), 1);
+            put_le(&entry, tag_declared_datatype(service.devices[i]->model, (uint32_t)(t - s->tags)), 1);
             put_le_view(&entry, view_of(t->name), 2);
         }
         (void)json_object_set_new(devices, s->name, json_stringn_nocheck(entry.data, buffer_len(&entry)));
@@ -100,6 +101,48 @@ static struct view find_tag(struct cursor tags, const struct value *metric, uint
     return wanted;
 }
 
+/* The meaning of an integer can depend on the tag's type, which only the device's owner may know. So it gets the bits too. */
+static void put_wire_integer(struct buffer *json, const struct value *metric)
+{
+    const struct value *narrow = map_find(metric, VIEW("int_value")), *is_null = map_find(metric, VIEW("is_null"));
+    const struct value *field = narrow ? narrow : map_find(metric, VIEW("long_value"));
+    uint64_t            wire;
+
+    if (field && integer_to_unsigned(field, &wire) && !(is_null && is_null->truth))
+        buffer_printf(json, ",\"sparkplug\":[%lld,%s,%lld]", (long long)integer_at(metric, VIEW("datatype"), 0),
+                      narrow ? "false" : "true", (long long)wire);
+}
+
+/* A number beyond the tag's own type is passed on, so that the result is out_of_range. */
+static void put_integer_for_tag(struct buffer *out, int64_t datatype, uint8_t of_tag, struct sparkplug_integer n)
+{
+    if (n.fit == SPARKPLUG_SIGN_UNKNOWN ||
+        (n.fit == SPARKPLUG_OUT_OF_RANGE && sparkplug_integer_is_in_range(of_tag, n)))
+        buffer_append_view(out, VIEW("null"));
+    else if (datatype == DATATYPE_DATE_TIME && of_tag == DATATYPE_DATE_TIME)
+        json_put_date(out, (int64_t)(n.bits / 1000), (uint32_t)(n.bits % 1000) * 1000000);
+    else
+        json_put_value(out, &(struct tag_value){ .kind = n.is_negative ? TAG_VALUE_INT : TAG_VALUE_UINT, .natural = n.bits });
+}
+
+json_t *edge_command_value(const struct model *m, uint32_t tag, const json_t *command)
+{
+    json_int_t    datatype, wire;
+    int           is_long;
+    struct buffer text = { 0 };
+    uint8_t       of_tag;
+    json_t       *value;
+
+    if (json_unpack(json_object_get(command, "sparkplug"), "[IbI]", &datatype, &is_long, &wire) != 0)
+        return nullptr;
+    of_tag = tag_birth_datatype(m, tag);
+    datatype = datatype ? datatype : of_tag;
+    put_integer_for_tag(&text, datatype, of_tag, sparkplug_integer_read(datatype, is_long ? 64 : 32, (uint64_t)wire));
+    value = json_text_read(buffer_view(&text), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, nullptr);
+    buffer_fini(&text);
+    return value;
+}
+
 /* False: the sender is denied. What is no value becomes null, which the device's checks refuse. */
 static bool submit_metric(struct eval *e, const struct command *c, const struct value *metric, size_t position)
 {
@@ -113,6 +156,7 @@ static bool submit_metric(struct eval *e, const struct command *c, const struct 
     json_put_string(&json, find_tag(c->tags, metric, &datatype));
     buffer_printf(&json, ",\"value\":");
     sparkplug_write_value(e, metric, datatype, &json);
+    put_wire_integer(&json, metric);
     buffer_printf(&json, "}");
     is_allowed = intake_submit_command(c->worker, c->request, c->device_topic, buffer_view(&json));
     buffer_fini(&json);

@@ -10,11 +10,12 @@
  * Ownership  what is read points into the bytes.
  * Threads    any.
  */
+#include "bridge/devices/model/model.h"
 #include "bridge/devices/model/scaled.h"
 #include "broker/lib/base/cursor.h"
 
 /* [tck-id-payloads-metric-datatype-value] */
-enum datatype { DATATYPE_UNKNOWN, DATATYPE_INT64 = 4, DATATYPE_UINT64 = 8, DATATYPE_FLOAT, DATATYPE_DOUBLE, DATATYPE_BOOLEAN, DATATYPE_STRING };
+enum datatype { DATATYPE_UNKNOWN, DATATYPE_INT64 = 4, DATATYPE_UINT64 = 8, DATATYPE_FLOAT, DATATYPE_DOUBLE, DATATYPE_BOOLEAN, DATATYPE_STRING, DATATYPE_DATE_TIME };
 /* [tck-id-payloads-propertyset-quality-value-value] */
 enum quality_code { CODE_BAD = 0, CODE_GOOD = 192, CODE_STALE = 500 };
 
@@ -45,7 +46,9 @@ MUST_USE bool report_read(struct view bytes, struct report *out);
 /* False: there are no more. */
 MUST_USE bool report_next_reading(struct cursor *c, struct report_reading *out);
 
-/* What the settings tell of a tag's type. */
-uint8_t tag_declared_datatype(const struct device_settings *s, const struct tag *t);
+/* What the driver states of a tag's type. */
+uint8_t tag_declared_datatype(const struct model *m, uint32_t tag);
+/* The type that a birth gives the tag now. Only the device's owner knows it. */
+uint8_t tag_birth_datatype(const struct model *m, uint32_t tag);
 /* It depends only on the two names, so a command that a host made before a reload or a failover cannot reach another tag. */
 uint64_t tag_alias(struct view device, struct view tag);

@@ -51,14 +51,13 @@ static void put_report(struct buffer *out, const struct live_device *d, bool has
     for (uint32_t i = 0; has_every_tag && i < s->tag_count; i++) {
         struct scaled last = model_published_reading(m, i);
 
-        report_put_reading(out, &s->tags[i], &last, tag_declared_datatype(s, &s->tags[i]), true,
-                           s->tags[i].description);
+        report_put_reading(out, &s->tags[i], &last, tag_declared_datatype(m, i), true, s->tags[i].description);
     }
 }
 
 static void queue_report(struct live_device *d)
 {
-    uint64_t       version = d->digests.all ^ d->id ^ reporter.stored_generation;
+    uint64_t       version = d->digests.all ^ d->id ^ reporter.stored_generation ^ (uint64_t)d->model->type_changes << 32;
     bool           has_every_tag = d->reported.version != version;
     bool           is_online = d->model->state == DEVICE_ONLINE;
     struct buffer  report = { 0 };
@@ -84,7 +83,7 @@ void reporter_add_reading(const struct model *m, uint32_t tag, const struct scal
     const struct tag *t = &m->settings->tags[tag];
 
     if (is_enabled())
-        report_put_reading(&reporter.readings, t, s, tag_declared_datatype(m->settings, t), is_repeat, NULL);
+        report_put_reading(&reporter.readings, t, s, tag_declared_datatype(m, tag), is_repeat, NULL);
 }
 
 void reporter_end_pass(const struct model *m)

@@ -327,6 +327,7 @@ void edge_node_start(void)
     service.observer = (struct device_observer){ .reading_sent = reporter_add_reading,
                                                  .pass_ended = reporter_end_pass,
                                                  .devices_changed = edge_commands_follow_devices,
+                                                 .command_value = edge_command_value,
                                                  .intercept = edge_command_intercept_denied };
     intake_set_server(INTAKE_SPARKPLUG, reporter_serve);
     hook_add_worker_tick(reporter_tick);

@@ -395,6 +395,14 @@ static void run(struct device *d)
     free(e.tags);
 }
 
-const struct driver driver_hart_ip = {
-    .name = "hart_ip", .can_browse = true, .check_device = check_device, .check_tag = check_tag, .run = run
-};
+static enum tag_type type_of(const struct tag *t)
+{
+    return variable_of(t) == HART_STATUS ? TAG_COMPOUND : TAG_F32;
+}
+
+const struct driver driver_hart_ip = { .name = "hart_ip",
+                                       .can_browse = true,
+                                       .check_device = check_device,
+                                       .check_tag = check_tag,
+                                       .type_of = type_of,
+                                       .run = run };

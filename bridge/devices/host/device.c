@@ -99,6 +99,12 @@ void device_revised_period(struct device *d, uint32_t tag, uint32_t period_ms)
     put_le(&d->cycle, period_ms, 4);
 }
 
+void device_tag_type(struct device *d, uint32_t tag, enum tag_type type)
+{
+    wire_put_item(open_cycle(d), ITEM_TYPE, tag);
+    put_le(&d->cycle, type, 1);
+}
+
 static uint64_t commit_cycle(struct device *d, bool reports_outage)
 {
     if (buffer_len(&d->cycle) == 0)

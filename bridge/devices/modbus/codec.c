@@ -28,11 +28,20 @@ static bool wrong(const char **key, struct buffer *why, const char *name, const 
     return false;
 }
 
+enum tag_type modbus_type_of(const struct tag *t)
+{
+    enum tag_type type;
+
+    if (tag_type_parse(t->type, &type))
+        return type;
+    return t->table >= MODBUS_COIL || t->bit >= 0 ? TAG_BOOL : TAG_U16;
+}
+
 static bool type_of(const struct tag *t, enum tag_type *type, const char **key, struct buffer *why)
 {
     bool is_bit = t->table >= MODBUS_COIL;
 
-    *type = is_bit || t->bit >= 0 ? TAG_BOOL : TAG_U16;
+    *type = modbus_type_of(t);
     if (t->type && (!tag_type_parse(t->type, type) || *type == TAG_U8 || *type == TAG_I8))
         return wrong(key, why, "type", "must be one of: u16 i16 u32 i32 u64 i64 f32 f64 bool string");
     if ((is_bit || t->bit >= 0) && *type != TAG_BOOL)

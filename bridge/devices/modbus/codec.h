@@ -55,6 +55,7 @@ MUST_USE enum command_result modbus_encode_write(const struct tag *t, const stru
                                                  const struct rounding *rounding, struct modbus_pdu *out);
 /* 0, and *data has the registers or bits of a read; or an enum modbus_exception. */
 MUST_USE unsigned modbus_check_answer(const struct modbus_pdu *request, struct view answer, struct view *data);
+enum tag_type modbus_type_of(const struct tag *t);
 /* Whether a correct answer can have the same bytes as the request. */
 bool modbus_may_be_own_answer(const struct modbus_pdu *request);
 /* `data` is the answer to a read from `first` that covers the point. A string lies in `text`. */

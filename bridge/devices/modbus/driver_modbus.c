@@ -46,6 +46,7 @@ const struct driver driver_modbus = {
     .can_write = true,
     .check_device = check_device,
     .check_tag = check_tag,
+    .type_of = modbus_type_of,
     .open = bus_add_unit,
     .wake = bus_wake_unit,
     .close = bus_remove_unit,

@@ -61,14 +61,24 @@ static bool skip_item(enum wire_item kind, struct cursor *c)
         (void)wire_read_samples(c, &(struct samples){ 0 }, &words);
     else if (kind == ITEM_PERIOD)
         (void)read_le(c, 4);
+    else if (kind == ITEM_TYPE)
+        (void)read_u8(c);
     return !cursor_failed(c);
+}
+
+static void apply_type(struct model *m, uint32_t tag, struct cursor *c)
+{
+    uint8_t type = (uint8_t)min_u32(read_u8(c), TAG_UNKNOWN);
+
+    m->type_changes += m->_tags[tag].type != type;
+    m->_tags[tag].type = type;
 }
 
 static bool apply_item(struct model *m, struct cursor *c)
 {
     enum wire_item kind = (enum wire_item)read_u8(c);
     uint32_t       tag = (uint32_t)read_le(c, 4);
-    bool           needs_tag = kind == ITEM_READING || kind == ITEM_SAMPLES || kind == ITEM_PERIOD;
+    bool           needs_tag = kind == ITEM_READING || kind == ITEM_SAMPLES || kind == ITEM_PERIOD || kind == ITEM_TYPE;
 
     if (cursor_failed(c) ||
         (tag == DEVICE_ALL_TAGS ? needs_tag : !tag_changes_translate(m->_changes, m->settings->tag_count, &tag)))
@@ -82,6 +92,7 @@ static bool apply_item(struct model *m, struct cursor *c)
     case ITEM_GAP:
     case ITEM_MISSED: readings_apply_gap(m, tag, kind == ITEM_MISSED); break;
     case ITEM_PERIOD: m->_tags[tag].revised_period_ms = (uint32_t)read_le(c, 4); break;
+    case ITEM_TYPE: apply_type(m, tag, c); break;
     case ITEM_ONLINE: device_state_apply_online(m); break;
     case ITEM_MODE: device_state_apply_mode(m, c); break;
     case ITEM_OFFLINE: device_state_apply_offline(m, c); break;
@@ -224,6 +235,18 @@ const struct reading *model_last_reading(const struct model *m, uint32_t tag)
 struct scaled model_published_reading(const struct model *m, uint32_t tag)
 {
     return tag_state_repeated(m, &m->_tags[tag]);
+}
+
+enum tag_type model_tag_type(const struct model *m, uint32_t tag)
+{
+    const struct tag *t = &m->settings->tags[tag];
+    enum tag_type     type = (enum tag_type)m->_tags[tag].type;
+
+    if (t->window_ms)
+        return TAG_COMPOUND;
+    if (m->settings->driver->type_of)
+        return m->settings->driver->type_of(t);
+    return type != TAG_UNKNOWN || tag_type_parse(t->type, &type) ? type : TAG_UNKNOWN;
 }
 
 uint32_t model_revised_period_ms(const struct model *m, uint32_t tag)

@@ -52,6 +52,7 @@ struct model {
     enum device_mode              mode;
     uint32_t                      bad_tags, doubted_tags; /* the second: those that quality_judge() has made uncertain */
     uint64_t                      readings, gaps, missed_periods, refused;
+    uint32_t                      type_changes; /* how often model_tag_type() has changed for a tag */
 
     const struct model_output *_output;
     struct tag_state          *_tags;
@@ -96,6 +97,8 @@ static inline bool model_is_connected(const struct model *m) { return m->_is_con
 const struct reading *model_last_reading(const struct model *m, uint32_t tag);
 /* As a heartbeat would repeat it; without a value if there is none yet. It is valid until the model changes. */
 struct scaled model_published_reading(const struct model *m, uint32_t tag);
+/* Of the raw values, as the driver states it. */
+enum tag_type model_tag_type(const struct model *m, uint32_t tag);
 /* The period that the device has granted; 0: it has not said. */
 uint32_t model_revised_period_ms(const struct model *m, uint32_t tag);
 /* The first tag with a bad or doubted reading, and its reason. NULL: there is none. */

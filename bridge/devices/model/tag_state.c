@@ -27,6 +27,7 @@ void tag_state_note_outage(const struct model *m, struct tag_state *s, int64_t t
 void tag_state_init(const struct model *m, struct tag_state *s, int64_t unix_ms)
 {
     s->has_gap = !m->_output->is_plain;
+    s->type = TAG_UNKNOWN;
     tag_state_note_outage(m, s, unix_ms - 1);
 }
 

@@ -24,6 +24,7 @@ struct tag_state {
     uint64_t       due_ms; /* of the heartbeat; 0: none */
     struct window *window;
     uint32_t       revised_period_ms;
+    uint8_t        type; /* enum tag_type, from device_tag_type() */
     bool           has_reading : 1;
     bool           is_masked : 1;    /* the device has been offline since `last`, so the tag is bad */
     bool           has_gap : 1;      /* until a new reading that is not bad has shown it */

@@ -38,6 +38,7 @@ enum wire_item {
     ITEM_GAP,
     ITEM_MISSED,
     ITEM_PERIOD, /* ms:4 */
+    ITEM_TYPE,   /* enum tag_type:1 */
     ITEM_ONLINE,
     ITEM_OFFLINE, /* has_gap:1 | reason | detail */
     ITEM_RESUMED,

@@ -236,6 +236,9 @@ static void register_tag(struct opcua_session *s, uint32_t index)
 
     if (t->kind == OPCUA_UNRESOLVED)
         r = reading_bad(t->problem);
+    if (t->kind == OPCUA_VARIABLE || t->kind == OPCUA_MEMBERS)
+        device_tag_type(s->device, index,
+                        t->kind == OPCUA_MEMBERS ? TAG_COMPOUND : opcua_decoded_type(t->items->type, t->items->rank));
     if (t->kind == OPCUA_UNRESOLVED || t->kind == OPCUA_METHOD)
         device_reading(s->device, index, &r);
     for (uint32_t i = 0; i < t->item_count && t->kind != OPCUA_METHOD; i++)

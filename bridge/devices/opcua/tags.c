@@ -335,6 +335,8 @@ void opcua_refresh_item(struct opcua_session *s, struct opcua_item *item)
     if (class_of(results) == UA_NODECLASS_VARIABLE) {
         item->type = type_of(s, results);
         item->rank = rank ? *rank : UA_VALUERANK_ANY;
+        if (!item->member)
+            device_tag_type(s->device, item->tag, opcua_decoded_type(item->type, item->rank));
         read_some_units(s, &item, 1);
     }
     opcua_results_free(results, ATTRIBUTES);

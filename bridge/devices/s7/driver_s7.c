@@ -48,6 +48,13 @@ static bool check_tag(const struct device_settings *s UNUSED, const struct tag *
     return !wrong;
 }
 
+static enum tag_type type_of(const struct tag *t)
+{
+    struct s7_variable v;
+
+    return parse_tag(t, &v) ? TAG_UNKNOWN : s7_value_type(&v);
+}
+
 /* ---- reading ---- */
 
 static struct s7_read read_of_variable(const struct s7_variable *v)
@@ -242,5 +249,5 @@ static void run(struct device *d)
 }
 
 const struct driver driver_s7 = {
-    .name = "s7", .can_write = true, .check_device = endpoint_check, .check_tag = check_tag, .run = run
+    .name = "s7", .can_write = true, .check_device = endpoint_check, .check_tag = check_tag, .type_of = type_of, .run = run
 };

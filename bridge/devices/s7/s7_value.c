@@ -26,6 +26,20 @@ static enum tag_type number_type(const struct s7_type *type)
     return by_size[type->encoding][type->size];
 }
 
+enum tag_type s7_value_type(const struct s7_variable *v)
+{
+    if (v->count > 0)
+        return TAG_COMPOUND;
+    switch (v->type->encoding) {
+    case S7_BOOL: return TAG_BOOL;
+    case S7_S5TIME: return TAG_U32;
+    case S7_DATE_AND_TIME:
+    case S7_LDT:
+    case S7_DTL: return TAG_TIME;
+    default: return is_number(v->type) ? number_type(v->type) : TAG_STRING;
+    }
+}
+
 /* ---- reading ---- */
 
 static void read_characters(struct cursor *c, size_t count, unsigned width, struct buffer *out)
@@ -146,7 +160,7 @@ static enum command_result write_characters(const json_t *json, unsigned width, 
 {
     struct view text = { json_string_value(json), json_string_length(json) };
 
-    if (!json_is_string(json))
+    if (!json_is_text(json))
         return COMMAND_INVALID;
     while (text.len > 0) {
         uint32_t code = unicode_take(&text);

@@ -9,6 +9,8 @@
 #include "bridge/devices/s7/s7_address.h"
 #include "bridge/devices/value.h"
 
+/* Of what s7_value_read() gives. */
+enum tag_type s7_value_type(const struct s7_variable *v);
 /* `bytes` has s7_variable_size(v) bytes. The reading may point into `scratch`, which is cleared first. */
 struct reading s7_value_read(const struct s7_variable *v, const char *bytes, struct buffer *scratch);
 

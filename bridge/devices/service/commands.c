@@ -420,14 +420,45 @@ static void open_command(struct command *c)
     table_add(&commands.open, &c->item, hash_view(buffer_view(&c->key)));
 }
 
+/* A number beyond 64 bits is shown as its digits. */
+static json_t *audited_value(const json_t *value)
+{
+    char   *text = value ? json_text_write(value, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
+    json_t *shown = NULL;
+
+    if (text && strlen(text) > AUDITED_VALUE_MAX)
+        shown = json_sprintf("%zu bytes", strlen(text));
+    else if (text)
+        shown = json_text_read(view_of(text), JSON_DECODE_ANY, NULL);
+    free(text);
+    return shown;
+}
+
+/* Another protocol may have left the value to the owner, which knows the tag's type. */
+static void read_carried_value(struct command *c, struct live_device *d)
+{
+    json_t  *value = nullptr;
+    uint32_t tag;
+
+    if (d && service.observer.command_value &&
+        live_device_find_tag(d, json_string_view(json_object_get(c->body, "tag")), &tag))
+        value = service.observer.command_value(d->model, tag, c->body);
+    if (!value)
+        return;
+    (void)json_object_set_new(c->record, "value", audited_value(value));
+    (void)json_object_set_new(c->body, "value", value);
+}
+
 static void begin_command(struct command *c, struct live_device *d)
 {
     struct process_request request;
     struct buffer          raw = { 0 };
     const char            *detail = NULL;
-    enum command_result    result = check_command(c, d, &request, &raw, &detail);
+    enum command_result    result;
     char                  *record;
 
+    read_carried_value(c, d);
+    result = check_command(c, d, &request, &raw, &detail);
     buffer_fini(&raw);
     open_command(c);
     if (result != COMMAND_OK) {
@@ -458,20 +489,6 @@ static json_t *repaired_string(const char *text)
     string = json_string(copy);
     free(copy);
     return string;
-}
-
-/* A number beyond 64 bits is shown as its digits. */
-static json_t *audited_value(const json_t *value)
-{
-    char   *text = value ? json_text_write(value, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
-    json_t *shown = NULL;
-
-    if (text && strlen(text) > AUDITED_VALUE_MAX)
-        shown = json_sprintf("%zu bytes", strlen(text));
-    else if (text)
-        shown = json_text_read(view_of(text), JSON_DECODE_ANY, NULL);
-    free(text);
-    return shown;
 }
 
 /* 0: the field is no number. */

@@ -59,6 +59,8 @@ struct device_observer {
     void (*reading_sent)(const struct model *m, uint32_t tag, const struct scaled *s, bool is_heartbeat);
     void (*pass_ended)(const struct model *m);
     void (*devices_changed)(void);
+    /* On the owner: a new reference to what a command that it has carried means for this tag. NULL: its `value`. */
+    json_t *(*command_value)(const struct model *m, uint32_t tag, const json_t *command);
     /* A publish_interceptor for its commands. */
     bool (*intercept)(struct worker *w, struct publish_request *r, struct message *m);
 };

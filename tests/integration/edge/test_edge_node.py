@@ -266,6 +266,7 @@ def test_commands_obey_writers_and_limits_and_are_audited(port):
         host.until("DDATA", speed=-5)
         assert [result(host, 3001), result(host, 1, "fixed"), result(host, 1, "unknown"), result(host, None), result(host, 1, timestamp=1000)] == [
             "out_of_range", "not_writable", "invalid", "invalid", "expired"]
+        assert [result(host, 65536 + 20), result(host, -65000)] == ["out_of_range"] * 2    # their low 16 bits are within the limits
         now = int(time.time() * 1000)
         assert [result(host, 20, timestamp=now, qos=qos) for qos in (1, 1, 0, 0)] == ["ok"] * 4
         host.send(topic=DCMD, retain=True, metrics=[{"name": "speed", "type": "Int16", "value": 21}])
@@ -386,15 +387,37 @@ def test_in_nanomq_conf(port):
 
 def test_types_of_an_opc_ua_server():
     require_driver()
+    variables = {"level": ("Int16", -3), "force": ("Float", 1.5), "curve": ("Double", [1.5, 2]), "broken": ("Double", 1), "count": ("UInt32", 1),
+                 "since": ("DateTime", "2026-01-02T03:04:05.006Z"), "ancient": ("DateTime", "1960-01-01T00:00:00Z"), "day": ("DATE", 365)}
     with Plc() as plc:
-        for name, kind, value in (("Level", "Int16", -3), ("Force", "Float", 1.5), ("Curve", "Double", [1.5, 2])):
+        for name, (kind, value) in variables.items():
             plc.add(f"Line.{name}", kind, value)
-        tags = {name.lower(): f"Line.{name}" for name in ("Level", "Force", "Curve")}
-        with Broker(edge_node("primary_host = scada") + plc.device("press", "plant/press", tags)) as broker, Host(broker.port()) as host:
+        plc.set("Line.broken", 1, "BadSensorFailure")
+        tags = {name: (f"Line.{name}", "writable = true") for name in variables}
+        with (Broker(USERS + edge_node("primary_host = scada") + plc.device("press", "plant/press", tags, "retain = true, writers = [scada]")) as broker,
+              Host(broker.port(), "scada", "pw") as host, login(broker, "raw") as raw):
+            answers = Watcher(login(broker, "answers", ANSWERS))
+            readings = Watcher(login(broker, "reader", "plant/press/+"))
+            for name in variables:
+                readings.next(f"plant/press/{name}")
             host.send(online=True, timestamp=1)
-            birth = host.until("DBIRTH", level=-3, force=1.5)
-            assert json.loads(birth["curve"]["value"]) == [1.5, 2]
-            assert {name: m["type"] for name, m in birth.items()} == {"level": "Int64", "force": "Float", "curve": "String"}
+            birth = host.until("DBIRTH")
+            assert {name: (m["type"], m["value"], m["Quality"]) for name, m in birth.items()} == {
+                "level": ("Int16", -3, GOOD), "force": ("Float", 1.5, GOOD), "curve": ("String", "[1.5,2]", GOOD), "broken": ("Double", None, BAD),
+                "count": ("Int64", 1, GOOD), "since": ("DateTime", 1767323045006, GOOD), "ancient": ("DateTime", None, BAD),
+                "day": ("String", "1991-01-01", GOOD)}
+
+            def result(name, kind, value):
+                host.send(topic=DCMD, metrics=[{"name": name, "type": kind, "value": value}])
+                return answers.next(ANSWERS)["result"]
+
+            assert [result("since", "DateTime", 1800000000001), result("day", "String", "1991-01-02")] == ["ok", "ok"]
+            assert (plc.get("Line.since"), plc.get("Line.day")) == ("2027-01-15T08:00:00.001Z", 366)
+            assert [result("level", "Int16", 70000), result("count", "UInt16", 70000)] == ["out_of_range", "invalid"]
+            for name, expected in ((b"level", "ok"), (b"count", "invalid")):
+                raw.publish(DCMD, b"\x12\x0d\x0a\x05" + name + b"\x50\xfb\xff\xff\xff\x0f", 0)    # -5, without a type
+                assert answers.next(ANSWERS)["result"] == expected
+            assert (plc.get("Line.level"), plc.get("Line.count")) == (-5, 1)
 
 
 @pytest.mark.parametrize("text, error", [

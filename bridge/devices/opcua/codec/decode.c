@@ -383,6 +383,24 @@ const char *opcua_decode(struct opcua_decoder *decoder, const struct opcua_type 
     return d.problem;
 }
 
+enum tag_type opcua_decoded_type(const struct opcua_type *type, int32_t rank)
+{
+    int32_t       own_rank = type->siemens == SIEMENS_DT && type->builtin == OPCUA_BYTE; /* its eight bytes */
+    enum tag_type number_type;
+
+    if (own_rank ? rank > own_rank : rank >= 0)
+        return TAG_COMPOUND;
+    if (type->siemens == SIEMENS_DT || type->siemens == SIEMENS_DTL || type->builtin == OPCUA_DATE_TIME)
+        return TAG_TIME;
+    if (type->siemens != NOT_SIEMENS)
+        return type->siemens == SIEMENS_S5TIME ? TAG_U32 : TAG_STRING;
+    if (opcua_number_type(type->builtin, &number_type))
+        return number_type;
+    if (type->builtin == OPCUA_EXTENSION_OBJECT)
+        return TAG_COMPOUND;
+    return type->builtin < OPCUA_EXTENSION_OBJECT ? TAG_STRING : TAG_UNKNOWN;
+}
+
 bool opcua_decode_samples(const struct opcua_variant *v, struct buffer *doubles)
 {
     struct cursor c = cursor_of(v->elements);

@@ -18,5 +18,8 @@ struct opcua_decoder {
 MUST_USE const char *opcua_decode(struct opcua_decoder *d, const struct opcua_type *declared,
                                   const struct opcua_variant *v, struct tag_value *out);
 
+/* Of what opcua_decode() gives for a node with this data type and ValueRank. */
+enum tag_type opcua_decoded_type(const struct opcua_type *type, int32_t rank);
+
 /* Appends each number of the Variant as a double. False: it holds something else. */
 MUST_USE bool opcua_decode_samples(const struct opcua_variant *v, struct buffer *doubles);

@@ -301,7 +301,7 @@ static void put_element(struct encoding *e, const struct opcua_type *type, bool 
         put_number(e, type, number_type, json);
     else if (type->siemens != NOT_SIEMENS
                  ? !put_siemens(e->out, type, json)
-                 : !json_is_string(json) || !put_from_text(e->out, type->builtin, json_string_view(json)))
+                 : !json_is_text(json) || !put_from_text(e->out, type->builtin, json_string_view(json)))
         refuse_value(e, COMMAND_INVALID, "is no valid", type->name);
     e->depth--;
 }
