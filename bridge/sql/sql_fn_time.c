@@ -4,8 +4,8 @@
 #include <time.h>
 
 #include "bridge/sql/sql_parts.h"
-#include "bridge/sql/time_zone.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/time_zone.h"
 
 #define NS 1000000000ll
 

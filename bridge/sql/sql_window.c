@@ -6,7 +6,7 @@
  *   HoppingWindow(Duration(hour, 8), Hop(hour, 1), Offset(hour, 6), TimeZone('Europe/Zurich'))
  */
 #include "bridge/sql/sql_parser.h"
-#include "bridge/sql/time_zone.h"
+#include "broker/lib/base/time_zone.h"
 
 enum { HOUR_MS = 3600 * 1000 };
 #define ZONE_SAMPLE_S 1767225600    /* any fixed time would do; it must not depend on when the statement is parsed */

@@ -5,7 +5,7 @@
  * is skipped means the moment of the change. A shift is thus seven or nine hours long when the clocks change.
  */
 #include "bridge/sql/stateful/engine_parts.h"
-#include "bridge/sql/time_zone.h"
+#include "broker/lib/base/time_zone.h"
 
 #define DAY_MS (INT64_C(24) * 3600 * 1000)
 

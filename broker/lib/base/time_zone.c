@@ -6,19 +6,19 @@
  *
  * twice: with times of 4 bytes, then, from version 2 on, of 8. Big-endian. Then a rule between two line feeds.
  */
-#include "bridge/sql/time_zone.h"
+#include "broker/lib/base/time_zone.h"
 
 #include <ctype.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "bridge/sql/time_zone_rule.h"
 #include "broker/lib/base/buffer.h"
 #include "broker/lib/base/cursor.h"
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/file_io.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/time_zone_rule.h"
 
 #define FOLDER   "/usr/share/zoneinfo"
 #define FILE_MAX (64 * KIB)

@@ -8,9 +8,9 @@
 
 #include <cmocka.h>
 
-#include "bridge/sql/time_zone.h"
-#include "bridge/sql/time_zone_rule.h"
 #include "broker/lib/base/file.h"
+#include "broker/lib/base/time_zone.h"
+#include "broker/lib/base/time_zone_rule.h"
 
 static void test_offsets(void **state)
 {

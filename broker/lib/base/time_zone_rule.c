@@ -1,5 +1,5 @@
 /* time_zone_rule.c - see time_zone_rule.h. */
-#include "bridge/sql/time_zone_rule.h"
+#include "broker/lib/base/time_zone_rule.h"
 
 #include <ctype.h>
 #include <time.h>
