@@ -87,7 +87,8 @@ struct device_settings {
     int32_t     queue_size;
     bool        alarms;
 
-    int32_t rack, slot; /* s7 */
+    int32_t     rack, slot; /* s7 */
+    const char *time_zone;  /* s7 and opcua */
 
     /* hart_ip */
     const char *sub_device, *psk_identity, *psk;

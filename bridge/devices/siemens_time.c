@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "bridge/devices/value.h"
+#include "broker/lib/base/time_zone.h"
 
 #define SECOND_NS 1000000000u
 #define MS_NS     1000000u
@@ -160,30 +161,86 @@ bool siemens_parse_time_of_day(struct view text, uint64_t *nanoseconds)
     return true;
 }
 
-bool siemens_put_dtl(struct buffer *out, const struct siemens_dtl *dtl)
+bool siemens_check_zone(const char *zone, const char **key, struct buffer *why)
+{
+    int64_t unused;
+
+    if (!zone || time_zone_offset(view_of(zone), 0, &unused))
+        return true;
+    *key = "time_zone";
+    buffer_printf(why, "expected a zone of the system's tzdata, such as \"Europe/Berlin\", got \"%s\"", zone);
+    return false;
+}
+
+static bool find_offset(const char *zone, int64_t unix_s, int64_t *offset_s)
+{
+    *offset_s = 0;
+    return !zone || time_zone_offset(view_of(zone), unix_s, offset_s);
+}
+
+/* Tries the offset from before a change of the clocks, then the one after it. */
+static bool local_to_unix(const char *zone, int64_t local_s, int64_t *unix_s)
+{
+    for (int64_t near_s = local_s - DAY_S; near_s <= local_s + DAY_S; near_s += DAY_S) {
+        int64_t tried_s, actual_s;
+
+        if (find_offset(zone, near_s, &tried_s) && find_offset(zone, local_s - tried_s, &actual_s) &&
+            actual_s == tried_s) {
+            *unix_s = local_s - tried_s;
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool put_local_time(struct buffer *out, int64_t local_s, uint32_t nanoseconds, const char *zone)
 {
     int64_t unix_s;
 
-    if (!calendar_to_unix(dtl, &unix_s))
+    if (!local_to_unix(zone, local_s, &unix_s))
         return false;
-    json_put_date(out, unix_s, dtl->nanosecond);
+    json_put_date(out, unix_s, nanoseconds);
     return true;
 }
 
-bool siemens_parse_dtl(struct view text, struct siemens_dtl *dtl)
+bool siemens_put_ldt(struct buffer *out, uint64_t ldt, const char *zone)
 {
-    int64_t  unix_s;
+    return ldt <= INT64_MAX && put_local_time(out, (int64_t)(ldt / SECOND_NS), (uint32_t)(ldt % SECOND_NS), zone);
+}
+
+/* A controller counts nanoseconds since 1970 in 63 bits. The second pass of a repeated hour would be read back as the first. */
+bool siemens_parse_ldt(struct view text, const char *zone, uint64_t *ldt)
+{
+    int64_t  unix_s, offset_s, read_back_s;
     uint32_t nanoseconds;
 
-    /* A controller counts nanoseconds since 1970 in 63 bits. */
-    if (!date_time_parse(text, &unix_s, &nanoseconds) || unix_s < 0 || unix_s >= INT64_MAX / SECOND_NS)
+    if (!date_time_parse(text, &unix_s, &nanoseconds) || !find_offset(zone, unix_s, &offset_s) ||
+        !local_to_unix(zone, unix_s + offset_s, &read_back_s) || read_back_s != unix_s ||
+        (uint64_t)(unix_s + offset_s) >= INT64_MAX / SECOND_NS)
         return false;
-    *dtl = calendar_of_unix(unix_s, nanoseconds);
+    *ldt = (uint64_t)(unix_s + offset_s) * SECOND_NS + nanoseconds;
+    return true;
+}
+
+bool siemens_put_dtl(struct buffer *out, const struct siemens_dtl *dtl, const char *zone)
+{
+    int64_t local_s;
+
+    return calendar_to_unix(dtl, &local_s) && put_local_time(out, local_s, dtl->nanosecond, zone);
+}
+
+bool siemens_parse_dtl(struct view text, const char *zone, struct siemens_dtl *dtl)
+{
+    uint64_t ldt;
+
+    if (!siemens_parse_ldt(text, zone, &ldt))
+        return false;
+    *dtl = calendar_of_unix((int64_t)(ldt / SECOND_NS), (uint32_t)(ldt % SECOND_NS));
     return true;
 }
 
 /* Year, month, day, hour, minute and second have two digits each. Three digits of milliseconds and the weekday follow. */
-bool siemens_put_dt(struct buffer *out, const uint8_t bcd[SIEMENS_DT_SIZE])
+bool siemens_put_dt(struct buffer *out, const uint8_t bcd[SIEMENS_DT_SIZE], const char *zone)
 {
     uint8_t n[SIEMENS_DT_SIZE];
 
@@ -192,15 +249,17 @@ bool siemens_put_dt(struct buffer *out, const uint8_t bcd[SIEMENS_DT_SIZE])
             return false;
         n[i] = (uint8_t)((bcd[i] >> 4) * 10 + (bcd[i] & 15));
     }
-    return siemens_put_dtl(out, &(struct siemens_dtl){ (uint16_t)(n[0] + (n[0] >= 90 ? 1900 : 2000)), n[1], n[2], 0,
-                                                       n[3], n[4], n[5], (n[6] * 10u + n[7] / 10u) * MS_NS });
+    return siemens_put_dtl(out,
+                           &(struct siemens_dtl){ (uint16_t)(n[0] + (n[0] >= 90 ? 1900 : 2000)), n[1], n[2], 0, n[3],
+                                                  n[4], n[5], (n[6] * 10u + n[7] / 10u) * MS_NS },
+                           zone);
 }
 
-bool siemens_parse_dt(struct view text, uint8_t bcd[SIEMENS_DT_SIZE])
+bool siemens_parse_dt(struct view text, const char *zone, uint8_t bcd[SIEMENS_DT_SIZE])
 {
     struct siemens_dtl t;
 
-    if (!siemens_parse_dtl(text, &t) || t.year < 1990 || t.year > 2089 || t.nanosecond % MS_NS != 0)
+    if (!siemens_parse_dtl(text, zone, &t) || t.year < 1990 || t.year > 2089 || t.nanosecond % MS_NS != 0)
         return false;
 
     const unsigned ms = t.nanosecond / MS_NS;

@@ -109,6 +109,7 @@ static const struct key device_rows[] = {
 
     { KEY(device_settings, rack, INTEGER), .drivers = "s7", .most = 7 },
     { KEY(device_settings, slot, INTEGER), .drivers = "s7", .most = 31 },
+    { KEY(device_settings, time_zone, TEXT), .drivers = "s7 opcua" },
 
     { KEY(device_settings, sub_device, TEXT), .drivers = "hart_ip" },
     { KEY(device_settings, poll_address, INTEGER), .drivers = "hart_ip", .most = 63 },

@@ -10,6 +10,7 @@
 #include "bridge/devices/opcua/certificates.h"
 #include "bridge/devices/opcua/session.h"
 #include "bridge/devices/reconnect.h"
+#include "bridge/devices/siemens_time.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 
@@ -58,7 +59,7 @@ static bool check_device(const struct device_settings *s, const char **key, stru
         return refuse_key(key, s->server_certfile ? "server_certfile" : "cacertfile", why,
                           "with security_policy = None the server proves nothing, so this file would not be used; "
                           "choose another policy, or remove the key");
-    return check_files(s, key, why);
+    return siemens_check_zone(s->time_zone, key, why) && check_files(s, key, why);
 }
 
 static bool check_tag(UNUSED const struct device_settings *s, const struct tag *t, const char **key, struct buffer *why)

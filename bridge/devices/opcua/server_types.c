@@ -114,6 +114,7 @@ static const struct opcua_type *load_server_type(struct opcua_session *s, struct
         take_definition(s, t, definition, depth);
     if (may_be_siemens_type(s, id))
         opcua_type_recognize_siemens(t);
+    t->zone = s->connection.settings->time_zone;
     if (s->connection.is_broken)
         opcua_give_up(s, "a data type was read only in part", NULL);
     opcua_results_free(results, ARRAY_LEN(attributes));

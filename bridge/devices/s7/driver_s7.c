@@ -5,6 +5,7 @@
 #include "bridge/devices/big_endian.h"
 #include "bridge/devices/s7/s7_link.h"
 #include "bridge/devices/s7/s7_value.h"
+#include "bridge/devices/siemens_time.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text_file.h"
 
@@ -30,6 +31,11 @@ static const char *parse_tag(const struct tag *t, struct s7_variable *out)
         type = view_of(sized);
     }
     return s7_variable_parse(view_of(t->address), type, out);
+}
+
+static bool check_device(const struct device_settings *s, const char **key, struct buffer *why)
+{
+    return endpoint_check(s, key, why) && siemens_check_zone(s->time_zone, key, why);
 }
 
 static bool check_tag(const struct device_settings *s UNUSED, const struct tag *t, const char **key, struct buffer *why)
@@ -62,12 +68,13 @@ static struct s7_read read_of_variable(const struct s7_variable *v)
     return (struct s7_read){ .variable = *v, .bytes = mem_zalloc(s7_variable_size(v)) };
 }
 
-static struct s7_read read_of_tag(const struct tag *t)
+static struct s7_read read_of_tag(const struct device_settings *s, const struct tag *t)
 {
     struct s7_variable v;
 
     if (parse_tag(t, &v))
         abort(); /* every tag has passed check_tag() */
+    v.zone = s->time_zone;
     return read_of_variable(&v);
 }
 
@@ -79,7 +86,7 @@ static struct s7_read *find_read(struct cpu *c, const struct tag *t, struct s7_r
 
     if (index < s->tag_count)
         return &c->reads[index];
-    *spare = read_of_tag(t);
+    *spare = read_of_tag(s, t);
     return spare;
 }
 
@@ -118,7 +125,7 @@ static bool read_start(struct cpu *c, const struct s7_variable *v, uint64_t *num
 {
     bool           is_wide = v->type->encoding == S7_STRING && v->type->size == 2;
     char           bytes[2] = { 0 };
-    struct s7_read start = { .variable = { v->area, v->block, v->offset, 0, s7_type_find(view_of(is_wide ? "u16" : "u8")), 0, 0 },
+    struct s7_read start = { .variable = { v->area, v->block, v->offset, 0, s7_type_find(view_of(is_wide ? "u16" : "u8")), 0, 0, nullptr },
                              .bytes = bytes };
     struct cursor  cursor = cursor_of((struct view){ bytes, sizeof(bytes) });
 
@@ -190,7 +197,7 @@ static void prepare_reads(void *link)
     c->read_count = s->tag_count;
     c->reads = mem_zalloc((s->tag_count + 1) * sizeof(*c->reads));
     for (uint32_t i = 0; i < s->tag_count; i++)
-        c->reads[i] = read_of_tag(&s->tags[i]);
+        c->reads[i] = read_of_tag(s, &s->tags[i]);
 }
 
 static void disconnect_cpu(void *link)
@@ -248,6 +255,9 @@ static void run(struct device *d)
     poller_run(d, &ops);
 }
 
-const struct driver driver_s7 = {
-    .name = "s7", .can_write = true, .check_device = endpoint_check, .check_tag = check_tag, .type_of = type_of, .run = run
-};
+const struct driver driver_s7 = { .name = "s7",
+                                  .can_write = true,
+                                  .check_device = check_device,
+                                  .check_tag = check_tag,
+                                  .type_of = type_of,
+                                  .run = run };

@@ -44,6 +44,7 @@ struct s7_variable {
     const struct s7_type *type;
     uint16_t              length; /* of a string, in characters */
     uint32_t              count;  /* of an array; 0: a single value */
+    const char           *zone;   /* of a time, as in siemens_time.h */
 };
 
 /* An elementary type by any of its names, in any letter case; NULL: there is none. */

@@ -4,7 +4,6 @@
 #include "bridge/devices/big_endian.h"
 #include "bridge/devices/siemens_time.h"
 
-#define NS_PER_S  UINT64_C(1000000000)
 #define NS_PER_MS UINT64_C(1000000)
 
 static uint64_t tick_ns_of(const struct s7_type *time_of_day)
@@ -12,16 +11,17 @@ static uint64_t tick_ns_of(const struct s7_type *time_of_day)
     return time_of_day->size == 8 ? 1 : NS_PER_MS;
 }
 
-static bool put_dtl(struct buffer *out, struct view bytes)
+static bool put_dtl(struct buffer *out, struct view bytes, const char *zone)
 {
     const uint8_t *b = (const uint8_t *)bytes.p;
     struct cursor  ns = cursor_of(view_skip(bytes, 8));
 
-    return siemens_put_dtl(out, &(struct siemens_dtl){ (uint16_t)(b[0] << 8 | b[1]), b[2], b[3], b[4], b[5], b[6], b[7], read_u32(&ns) });
+    return siemens_put_dtl(out, &(struct siemens_dtl){ (uint16_t)(b[0] << 8 | b[1]), b[2], b[3], b[4], b[5], b[6], b[7], read_u32(&ns) }, zone);
 }
 
-bool s7_time_to_json(const struct s7_type *type, struct view bytes, struct buffer *out)
+bool s7_time_to_json(const struct s7_variable *v, struct view bytes, struct buffer *out)
 {
+    const struct s7_type *type = v->type;
     struct cursor c = cursor_of(bytes);
     uint64_t      number = read_be(&c, min_u32(type->size, 8));
 
@@ -29,27 +29,27 @@ bool s7_time_to_json(const struct s7_type *type, struct view bytes, struct buffe
     switch (type->encoding) {
     case S7_DATE: siemens_put_date(out, (uint16_t)number); return true;
     case S7_TIME_OF_DAY: return siemens_put_time_of_day(out, number * tick_ns_of(type));
-    case S7_DATE_AND_TIME: return siemens_put_dt(out, (const uint8_t *)bytes.p);
-    case S7_DTL: return put_dtl(out, bytes);
-    default: json_put_date(out, (int64_t)(number / NS_PER_S), (uint32_t)(number % NS_PER_S)); return number <= INT64_MAX;
+    case S7_DATE_AND_TIME: return siemens_put_dt(out, (const uint8_t *)bytes.p, v->zone);
+    case S7_DTL: return put_dtl(out, bytes, v->zone);
+    default: return siemens_put_ldt(out, number, v->zone);
     }
 }
 
-static bool write_dt(struct view text, struct buffer *out)
+static bool write_dt(struct view text, const char *zone, struct buffer *out)
 {
     uint8_t bcd[SIEMENS_DT_SIZE];
 
-    if (!siemens_parse_dt(text, bcd))
+    if (!siemens_parse_dt(text, zone, bcd))
         return false;
     buffer_append(out, bcd, sizeof(bcd));
     return true;
 }
 
-static bool write_dtl(struct view text, struct buffer *out)
+static bool write_dtl(struct view text, const char *zone, struct buffer *out)
 {
     struct siemens_dtl t;
 
-    if (!siemens_parse_dtl(text, &t))
+    if (!siemens_parse_dtl(text, zone, &t))
         return false;
     put_be(out, t.year, 2);
     buffer_append(out, (uint8_t[]){ t.month, t.day, t.weekday, t.hour, t.minute, t.second }, 6);
@@ -58,11 +58,10 @@ static bool write_dtl(struct view text, struct buffer *out)
 }
 
 /* The types that are one integer. */
-static bool read_ticks(const struct s7_type *type, const json_t *json, struct view text, uint64_t *out)
+static bool read_ticks(const struct s7_variable *v, const json_t *json, struct view text, uint64_t *out)
 {
     uint16_t word = 0;
-    uint32_t ns = 0;
-    int64_t  unix_s = 0;
+    const struct s7_type *type = v->type;
     bool     ok;
 
     switch (type->encoding) {
@@ -70,10 +69,7 @@ static bool read_ticks(const struct s7_type *type, const json_t *json, struct vi
         ok = siemens_parse_time_of_day(text, out) && *out % tick_ns_of(type) == 0;
         *out /= tick_ns_of(type);
         return ok;
-    case S7_LDT:
-        ok = date_time_parse(text, &unix_s, &ns) && (uint64_t)unix_s < INT64_MAX / NS_PER_S;
-        *out = (uint64_t)unix_s * NS_PER_S + ns;
-        return ok;
+    case S7_LDT: return siemens_parse_ldt(text, v->zone, out);
     case S7_DATE: ok = siemens_parse_date(text, &word); break;
     default: ok = json_is_integer(json) && siemens_s5time_from_ms((uint64_t)json_integer_value(json), &word); break;
     }
@@ -81,17 +77,17 @@ static bool read_ticks(const struct s7_type *type, const json_t *json, struct vi
     return ok;
 }
 
-bool s7_time_from_json(const struct s7_type *type, const json_t *json, struct buffer *out)
+bool s7_time_from_json(const struct s7_variable *v, const json_t *json, struct buffer *out)
 {
     struct view text = { json_string_value(json), json_string_length(json) };
     uint64_t    ticks = 0;
 
-    if (type->encoding == S7_DATE_AND_TIME)
-        return write_dt(text, out);
-    if (type->encoding == S7_DTL)
-        return write_dtl(text, out);
-    if (!read_ticks(type, json, text, &ticks))
+    if (v->type->encoding == S7_DATE_AND_TIME)
+        return write_dt(text, v->zone, out);
+    if (v->type->encoding == S7_DTL)
+        return write_dtl(text, v->zone, out);
+    if (!read_ticks(v, json, text, &ticks))
         return false;
-    put_be(out, ticks, type->size);
+    put_be(out, ticks, v->type->size);
     return true;
 }

@@ -1,6 +1,6 @@
 #pragma once
 /*
- * s7_time.h - the bytes of the types in siemens_time.h, and of an LDT, as S7comm has them.
+ * s7_time.h - the bytes of the types in siemens_time.h, as S7comm has them.
  *
  * Threads    any.
  */
@@ -8,6 +8,6 @@
 #include "bridge/devices/value.h"
 
 /* Not for an S5Time. False: the bytes are no such time. */
-MUST_USE bool s7_time_to_json(const struct s7_type *type, struct view bytes, struct buffer *out);
+MUST_USE bool s7_time_to_json(const struct s7_variable *v, struct view bytes, struct buffer *out);
 /* Appends the bytes. False: the type cannot hold the value exactly. */
-MUST_USE bool s7_time_from_json(const struct s7_type *type, const json_t *json, struct buffer *out);
+MUST_USE bool s7_time_from_json(const struct s7_variable *v, const json_t *json, struct buffer *out);

@@ -97,7 +97,7 @@ static const char *read_element(const struct s7_variable *v, struct view all, ui
     case S7_CHAR: read_characters(&c, 1, v->type->size, text); break;
     case S7_STRING: wrong = read_string(v, &c, text); break;
     default:
-        wrong = s7_time_to_json(v->type, bytes, text) ? NULL : "invalid_time";
+        wrong = s7_time_to_json(v, bytes, text) ? NULL : "invalid_time";
         *out = (struct tag_value){ .kind = TAG_VALUE_JSON, .text = buffer_view(text) };
         return wrong;
     }
@@ -206,7 +206,7 @@ static enum command_result write_element(const struct s7_variable *v, const json
     if (v->type->encoding == S7_CHAR || v->type->encoding == S7_STRING)
         return write_text(v, json, out);
     if (v->type->encoding != S7_BOOL && !is_number(v->type))
-        return s7_time_from_json(v->type, json, out) ? COMMAND_OK : COMMAND_INVALID;
+        return s7_time_from_json(v, json, out) ? COMMAND_OK : COMMAND_INVALID;
     result = tag_value_from_json(json, type, rounding, &value);
     if (result == COMMAND_OK)
         put_be(out, tag_value_to_bits(type, &value), v->type->size);

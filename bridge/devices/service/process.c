@@ -332,7 +332,7 @@ static void on_readable(evutil_socket_t fd, UNUSED short what, void *process)
 static void copy_environment(char *to[ENVIRONMENT_MAX])
 {
     static const char *const kept[] = { "LD_LIBRARY_PATH=", "ASAN_OPTIONS=", "UBSAN_OPTIONS=", "TSAN_OPTIONS=",
-                                        "LSAN_OPTIONS=",    "OPENSSL_CONF=", "GCOV_PREFIX=" };
+                                        "LSAN_OPTIONS=",    "OPENSSL_CONF=", "GCOV_PREFIX=", "TZDIR=" };
     size_t                   count = 0;
 
     for (char **e = environ; *e && count + 1 < ENVIRONMENT_MAX; e++) {

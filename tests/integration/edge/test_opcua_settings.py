@@ -27,6 +27,7 @@ def test_wrong_settings_are_named(tmp_path):
              f"{ENDPOINT}, security_mode = none": "only go together",
              f'{ENDPOINT}, security_policy = None, server_certfile = "{certs.client_cert}"': "this file would not be used",
              f'{ENDPOINT}, security_policy = None, cacertfile = "{certs.ca}"': "this file would not be used",
+             f'{ENDPOINT}, time_zone = "Europe/Bern"': "expected a zone of the system's tzdata",
              f"{ENDPOINT}, password = x": "a password needs a username",
              f'{ENDPOINT}, certfile = "{certs.client_cert}"': "certfile and keyfile are needed together",
              f'{ENDPOINT}, certfile = "{certs.client_cert}", keyfile = "{certs.server_key}"': "does not belong to the private key",

@@ -172,3 +172,12 @@ def test_a_cpu_that_does_not_tell_its_mode_is_read(station, habit):
             plc.until("count", value=0)
             assert plc.command("count", 5)["result"] == "ok"
             assert plc.seen["state"] == [{"state": "online"}]
+
+
+def test_times_are_in_the_zone_that_the_device_names(station):
+    tags = {"dtl": ("DB10.DBX0.0", "DTL", "writable = true")}
+    with snap7.Snap7(AREAS) as cpu, station.reading(device(cpu.port, tags, 'time_zone = "Europe/Berlin"')) as plc:
+        cpu.write(10, 0, struct.pack(">H6BI", 2027, 1, 15, 6, 8, 0, 0, 0))
+        plc.until("dtl", value="2027-01-15T07:00:00Z")
+        assert plc.command("dtl", "2027-07-15T08:00:00+02:00")["result"] == "ok"
+        plc.until("dtl", value="2027-07-15T06:00:00Z")

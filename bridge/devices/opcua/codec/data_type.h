@@ -74,6 +74,7 @@ struct opcua_type {
     enum opcua_builtin   builtin; /* that carries its values */
     enum opcua_layout    layout;
     enum opcua_siemens   siemens;
+    const char          *zone; /* of such a type, as in siemens_time.h */
     struct opcua_node_id id, encoding; /* `encoding` names a structure in an ExtensionObject */
     struct opcua_field  *fields;
     size_t               field_count;

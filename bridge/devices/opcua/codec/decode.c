@@ -48,7 +48,7 @@ static struct tag_value read_number(struct cursor *c, enum tag_type type)
     return tag_value_from_bits(type, read_le(c, tag_type_size(type)));
 }
 
-static bool put_dtl(struct buffer *out, struct cursor *c)
+static bool put_dtl(struct buffer *out, struct cursor *c, const char *zone)
 {
     struct siemens_dtl t;
 
@@ -60,7 +60,7 @@ static bool put_dtl(struct buffer *out, struct cursor *c)
     t.minute = read_u8(c);
     t.second = read_u8(c);
     t.nanosecond = (uint32_t)read_le(c, 4);
-    return siemens_put_dtl(out, &t);
+    return siemens_put_dtl(out, &t, zone);
 }
 
 /* The code of a CHAR is that of ISO 8859-1, and so also of Unicode. */
@@ -102,9 +102,9 @@ static bool put_siemens(struct buffer *out, struct cursor *c, const struct opcua
         return true;
     case SIEMENS_DT:
         bytes = type->builtin == OPCUA_BYTE ? read_bytes(c, SIEMENS_DT_SIZE) : opcua_read_string(c);
-        return bytes.len == SIEMENS_DT_SIZE && siemens_put_dt(out, (const uint8_t *)bytes.p);
+        return bytes.len == SIEMENS_DT_SIZE && siemens_put_dt(out, (const uint8_t *)bytes.p, type->zone);
     case SIEMENS_DTL:
-        return put_dtl(out, c);
+        return put_dtl(out, c, type->zone);
     default:
         return put_character(out, read_le(c, type->siemens == SIEMENS_CHAR ? 1 : 2));
     }

@@ -58,11 +58,11 @@ static bool put_character(struct buffer *out, struct view text, unsigned width)
     return code >> (8 * width) == 0;
 }
 
-static bool put_dtl(struct buffer *out, struct view text)
+static bool put_dtl(struct buffer *out, struct view text, const char *zone)
 {
     struct siemens_dtl t;
 
-    if (!siemens_parse_dtl(text, &t))
+    if (!siemens_parse_dtl(text, zone, &t))
         return false;
     put_le(out, t.year, 2);
     buffer_append(out, (uint8_t[]){ t.month, t.day, t.weekday, t.hour, t.minute, t.second }, 6);
@@ -100,14 +100,14 @@ static bool put_siemens(struct buffer *out, const struct opcua_type *type, const
         put_le(out, ns, 8);
         return true;
     case SIEMENS_DT:
-        if (!siemens_parse_dt(json_string_view(json), bcd))
+        if (!siemens_parse_dt(json_string_view(json), type->zone, bcd))
             return false;
         if (type->builtin == OPCUA_BYTE_STRING)
             put_le(out, sizeof(bcd), 4);
         buffer_append(out, bcd, sizeof(bcd));
         return true;
     case SIEMENS_DTL:
-        return put_dtl(out, json_string_view(json));
+        return put_dtl(out, json_string_view(json), type->zone);
     default:
         return put_character(out, json_string_view(json), type->siemens == SIEMENS_CHAR ? 1 : 2);
     }

@@ -266,6 +266,42 @@ static void test_bytes_that_are_no_value_are_bad(void **state UNUSED)
     buffer_fini(&scratch);
 }
 
+static void test_a_time_is_in_the_zone_of_its_cpu(void **state UNUSED)
+{
+    const struct {
+        const char *type, *json; /* json NULL: the clocks skip this time */
+        const char *bytes;       /* NULL: it would be read back an hour earlier */
+    } cases[] = {
+        { "DTL", "\"2027-01-15T07:00:00Z\"", "\x07\xEB\1\x0F\6\x08\0\0\0\0\0\0" },
+        { "DT", "\"2027-07-15T06:00:00Z\"", "\x27\x07\x15\x08\0\0\0\5" },
+        { "LDT", "\"1969-12-31T23:00:01Z\"", "\0\0\0\0\x3B\x9A\xCA\0" },
+        { "DT", "\"2027-10-31T00:30:00Z\"", "\x27\x10\x31\x02\x30\0\0\1" },
+        { "DT", "\"2027-10-31T01:30:00Z\"", nullptr },
+        { "DT", nullptr, "\x27\x03\x28\x02\x30\0\0\1" },
+    };
+    struct buffer scratch = { 0 }, out = { 0 };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct s7_variable v = variable_of("M0.0", cases[i].type);
+        json_t            *json = cases[i].json ? json_loads(cases[i].json, JSON_DECODE_ANY, nullptr) : nullptr;
+
+        v.zone = "Europe/Berlin";
+        assert_int_equal(s7_value_type(&v), TAG_TIME);
+        buffer_clear(&out);
+        assert_int_equal(s7_value_write(&v, json, nullptr, &out),
+                         json && cases[i].bytes ? COMMAND_OK : COMMAND_INVALID);
+        if (json && cases[i].bytes) {
+            assert_memory_equal(buffer_view(&out).p, cases[i].bytes, v.type->size);
+            assert_true(view_eq_str(s7_value_read(&v, cases[i].bytes, &scratch).value.text, cases[i].json));
+        } else if (cases[i].bytes) {
+            assert_string_equal(s7_value_read(&v, cases[i].bytes, &scratch).reason, "invalid_time");
+        }
+        json_decref(json);
+    }
+    buffer_fini(&scratch);
+    buffer_fini(&out);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -277,6 +313,7 @@ int main(void)
         cmocka_unit_test(test_any_set_of_variables_fits_the_pdu_and_is_read_right),
         cmocka_unit_test(test_values_are_read_and_written_back),
         cmocka_unit_test(test_bytes_that_are_no_value_are_bad),
+        cmocka_unit_test(test_a_time_is_in_the_zone_of_its_cpu),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
