@@ -134,6 +134,16 @@ void device_revised_period(struct device *d, uint32_t tag, uint32_t period_ms);
 /* For a device that tells the types of its tags. Sent with the next commit. */
 void device_tag_type(struct device *d, uint32_t tag, enum tag_type type);
 
+/* ---- notes: texts that the broker stores, so that they outlast a restart and follow the device to another node ---- */
+
+/* NULL: there is none. It is valid until the note changes. */
+const char *device_note(const struct device *d, const char *key);
+/* `text` NULL removes the note. Sent with the next commit. */
+void device_set_note(struct device *d, const char *key, const char *text);
+bool device_has_notes(const struct device *d);
+/* Sent with the next commit. */
+void device_clear_notes(struct device *d);
+
 /* ---- requests ---- */
 
 enum request_kind {

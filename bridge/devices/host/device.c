@@ -230,3 +230,37 @@ void device_certificate_end(struct device *d, const char *which, int64_t unix_ms
     (void)snprintf(name, sizeof(name), FACT_CERTIFICATE_END "%s", which);
     device_fact(d, name, json_integer(unix_ms));
 }
+
+/* ---- notes ---- */
+
+const char *device_note(const struct device *d, const char *key)
+{
+    return json_string_value(json_object_get(d->notes, key));
+}
+
+void device_set_note(struct device *d, const char *key, const char *text)
+{
+    const char *known = device_note(d, key);
+
+    assert(*key && (!text || *text));
+    if (known && text ? strcmp(known, text) == 0 : known == text)
+        return;
+    device_put_item(d, ITEM_NOTE);
+    put_le_view(&d->cycle, view_of(key), 4);
+    put_le_view(&d->cycle, view_of(text ? text : ""), 4);
+    if (text)
+        (void)json_object_set_new_nocheck(d->notes, key, json_string_nocheck(text));
+    else
+        (void)json_object_del(d->notes, key);
+}
+
+bool device_has_notes(const struct device *d)
+{
+    return json_object_size(d->notes) > 0;
+}
+
+void device_clear_notes(struct device *d)
+{
+    while (device_has_notes(d))
+        device_set_note(d, json_object_iter_key(json_object_iter(d->notes)), nullptr);
+}

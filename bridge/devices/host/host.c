@@ -164,6 +164,7 @@ static void free_device(struct device *d)
     buffer_fini(&d->cycle);
     buffer_fini(&d->held);
     json_decref(d->facts);
+    json_decref(d->notes);
     device_settings_free(d->settings);
     conf_arena_fini(&d->tag_arena);
     free(d->data_dir);
@@ -179,6 +180,7 @@ static void start_device(uint32_t id, struct cursor *body)
     d->wake_fd = -1;
     d->mode = DEVICE_MODES;
     d->data_dir = mem_strndup(read_le_view(body, 4));
+    d->notes = wire_read_notes(body);
     d->settings = wire_read_settings(body, host.driver);
     if (asprintf(&d->folder, "%s/devices/%s", d->data_dir, host.driver->name) < 0)
         abort();

@@ -25,6 +25,7 @@ struct device {
     uint64_t           reported_cause; /* a hash of the reason and the detail */
     enum device_mode   mode;           /* as it was sent; DEVICE_MODES: it was not */
     json_t            *facts;          /* as they were sent */
+    json_t            *notes;
 
     void *state; /* of open() */
 

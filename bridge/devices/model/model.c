@@ -45,6 +45,7 @@ void model_free(struct model *m)
     buffer_fini(&m->_batched);
     buffer_fini(&m->_alarms);
     json_decref(m->facts);
+    json_decref(m->changed_notes);
     free((void *)m->_reasons);
     free(m->_tags);
     free(m->detail);
@@ -74,6 +75,16 @@ static void apply_type(struct model *m, uint32_t tag, struct cursor *c)
     m->_tags[tag].type = type;
 }
 
+static void apply_note(struct model *m, struct cursor *c)
+{
+    struct view key = read_le_view(c, 4);
+    struct view text = read_le_view(c, 4);
+
+    m->changed_notes = m->changed_notes ? m->changed_notes : json_object();
+    (void)json_object_setn_new_nocheck(m->changed_notes, key.p, key.len,
+                                       text.len ? json_stringn_nocheck(text.p, text.len) : json_null());
+}
+
 static bool apply_item(struct model *m, struct cursor *c)
 {
     enum wire_item kind = (enum wire_item)read_u8(c);
@@ -98,6 +109,7 @@ static bool apply_item(struct model *m, struct cursor *c)
     case ITEM_OFFLINE: device_state_apply_offline(m, c); break;
     case ITEM_RESUMED: device_state_resume_tags(m); break;
     case ITEM_FACT: device_state_apply_fact(m, c); break;
+    case ITEM_NOTE: apply_note(m, c); break;
     case ITEM_TAGS_CHANGED: tag_changes_drop_oldest(&m->_changes); break;
     default: return false;
     }

@@ -49,6 +49,8 @@ struct model {
     char                         *detail; /* likewise */
     int64_t                       since_ms; /* of the state; since 1970 */
     json_t                       *facts;    /* or NULL */
+    json_t                       *changed_notes; /* until its owner has stored them; null is a removed one. Or NULL */
+    bool                          is_storing_notes; /* for its owner */
     enum device_mode              mode;
     uint32_t                      bad_tags, doubted_tags; /* the second: those that quality_judge() has made uncertain */
     uint64_t                      readings, gaps, missed_periods, refused;

@@ -157,6 +157,34 @@ struct view wire_read_samples(struct cursor *c, struct samples *out, struct wire
     return values;
 }
 
+/* ---- notes: key | text, until an empty key ---- */
+
+void wire_put_notes(struct buffer *out, json_t *notes)
+{
+    const char *key;
+    json_t     *text;
+
+    json_object_foreach(notes, key, text) {
+        if (json_is_string(text)) {
+            put_le_view(out, view_of(key), 4);
+            put_le_view(out, view_of(json_string_value(text)), 4);
+        }
+    }
+    put_le(out, 0, 4);
+}
+
+json_t *wire_read_notes(struct cursor *c)
+{
+    json_t *notes = json_object();
+
+    for (struct view key; (key = read_le_view(c, 4)).len > 0;) {
+        struct view text = read_le_view(c, 4);
+
+        (void)json_object_setn_new_nocheck(notes, key.p, key.len, json_stringn_nocheck(text.p, text.len));
+    }
+    return notes;
+}
+
 /* ---- settings ---- */
 
 static void put_text(struct buffer *out, const char *text)

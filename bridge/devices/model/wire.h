@@ -4,7 +4,7 @@
  *
  *   frame    length:4 (of the rest) | type:1 | device:4 | body            integers are little-endian; a text is length:4 | bytes
  *
- *   to the driver      START    data folder | settings
+ *   to the driver      START    data folder | notes | settings
  *                      STOP
  *                      CONFIRM  cycle:8
  *                      REQUEST  id:4 | kind:1 | deadline:8 (clock_steady_us) | tag:4 | text | tags
@@ -43,6 +43,7 @@ enum wire_item {
     ITEM_OFFLINE, /* has_gap:1 | reason | detail */
     ITEM_RESUMED,
     ITEM_FACT, /* name | JSON, or nothing */
+    ITEM_NOTE, /* key | text, or nothing */
     ITEM_MODE, /* enum device_mode:1 */
     ITEM_TAGS_CHANGED, /* later items have the indexes of the next REQUEST_CHANGE */
 };
@@ -74,6 +75,10 @@ struct view wire_read_samples(struct cursor *c, struct samples *out, struct wire
 /* Bytes that differ if a reload has to start the device again, whatever its tags; or the tag. */
 void wire_put_device_identity(struct buffer *out, const struct device_settings *s);
 void wire_put_tag_identity(struct buffer *out, const struct tag *t);
+
+/* An object of strings; NULL is an empty one. A member that is null is left out. */
+void    wire_put_notes(struct buffer *out, json_t *notes);
+json_t *wire_read_notes(struct cursor *c);
 
 void wire_put_settings(struct buffer *out, const struct device_settings *s);
 struct device_settings *wire_read_settings(struct cursor *c, const struct driver *driver);

@@ -82,6 +82,13 @@ static bool check_tag(UNUSED const struct device_settings *s, const struct tag *
 
 /* ---- requests ---- */
 
+static bool has_fingerprint(const struct request *r, const json_t *certificate)
+{
+    const char *offered = json_string_value(json_object_get(certificate, "fingerprint"));
+
+    return !*r->fingerprint || (offered && strcmp(r->fingerprint, offered) == 0);
+}
+
 static const char *trust_problem(const struct opcua_session *s, const struct request *r, const json_t *certificate)
 {
     const struct device_settings *settings = s->connection.settings;
@@ -91,34 +98,42 @@ static const char *trust_problem(const struct opcua_session *s, const struct req
                "remove the key";
     if (!certificate)
         return "the server has not offered a certificate";
-    if (*r->fingerprint && strcmp(r->fingerprint, json_string_value(json_object_get(certificate, "fingerprint"))) != 0)
+    if (!has_fingerprint(r, certificate))
         return "the server offers a certificate with another fingerprint";
     return device_folder(s->device) ? NULL : "the folder for certificates cannot be created";
 }
 
-/* True: a certificate was pinned. */
-static bool serve_trust(void *session, struct request *r)
+/* A server that is in use and needs no pin can still be trusted with new namespaces. */
+static bool finish_trust(struct opcua_session *s, struct request *r, bool is_connected)
 {
-    struct opcua_session *s = session;
     struct view   offered = buffer_view(&s->connection.offered);
     json_t       *certificate = opcua_certificate_describe(offered, NULL);
     const char   *problem = trust_problem(s, r, certificate);
     struct buffer why = { 0 };
 
-    if (!problem && !opcua_trust_pin(s->connection.settings, device_folder(s->device), offered, &why)) {
+    if (problem && is_connected && device_has_notes(s->device) && has_fingerprint(r, certificate)) {
+        problem = nullptr;
+    } else if (!problem && !opcua_trust_pin(s->connection.settings, device_folder(s->device), offered, &why)) {
         buffer_append(&why, "", 1);
         problem = buffer_view(&why).p;
     }
     if (!problem) {
         char *text = json_dumps(certificate, JSON_COMPACT);
 
-        request_set_output(r, view_of(text));
+        request_set_output(r, view_of(text ? text : "{\"fingerprint\":\"\",\"subject\":\"\"}"));
         free(text);
+        opcua_forget_namespaces(s);
     }
     request_finish(r, problem ? COMMAND_FAILED : COMMAND_OK, problem);
     json_decref(certificate);
     buffer_fini(&why);
     return !problem;
+}
+
+/* While the device is offline. True: a certificate was pinned. */
+static bool serve_trust(void *session, struct request *r)
+{
+    return finish_trust(session, r, false);
 }
 
 static void serve_request(struct opcua_session *s, struct request *r)
@@ -127,7 +142,7 @@ static void serve_request(struct opcua_session *s, struct request *r)
     case REQUEST_WRITE: opcua_serve_write(s, r); break;
     case REQUEST_READ: opcua_serve_read(s, r); break;
     case REQUEST_BROWSE: opcua_serve_browse(s, r); break;
-    case REQUEST_TRUST: (void)serve_trust(s, r); break;
+    case REQUEST_TRUST: (void)finish_trust(s, r, true); break;
     case REQUEST_CHANGE: opcua_change_tags(s, r); break;
     }
 }

@@ -151,6 +151,15 @@ bool opcua_is_simatic(const struct opcua_session *s);
 /* Reads the server's clock, namespaces and operating mode. A changed namespace ends the session. False: no answer. */
 bool opcua_probe(struct opcua_session *s);
 
+/* ---- namespaces.c: the namespaces of ns= addresses ---- */
+
+/* As opcua_resolve_address(), in the namespace that is remembered for the tag. */
+const char *opcua_resolve_tag_address(const struct opcua_session *s, const struct tag *t, struct opcua_node_id *out);
+/* After each attempt to resolve a configured tag. */
+void opcua_remember_namespace(struct opcua_session *s, const struct tag *t, bool is_found);
+/* Ends the session if any was remembered. */
+void opcua_forget_namespaces(struct opcua_session *s);
+
 /* ---- server_types.c ---- */
 
 /* Never NULL. The first use of a type reads it from the server. */

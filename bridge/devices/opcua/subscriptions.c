@@ -234,6 +234,7 @@ static void register_tag(struct opcua_session *s, uint32_t index)
     struct opcua_tag *t = &s->tags[index];
     struct reading    r = { .value = { .kind = TAG_VALUE_JSON, .text = VIEW("null") } };
 
+    opcua_remember_namespace(s, &s->connection.settings->tags[index], t->kind != OPCUA_UNRESOLVED);
     if (t->kind == OPCUA_UNRESOLVED)
         r = reading_bad(t->problem);
     if (t->kind == OPCUA_VARIABLE || t->kind == OPCUA_MEMBERS)

@@ -351,7 +351,7 @@ void opcua_resolve_tags(struct opcua_session *s, const struct tag *tags, struct 
 
     for (size_t i = 0; i < count; i++) {
         if (out[i].kind == OPCUA_UNRESOLVED &&
-            !(out[i].problem = opcua_resolve_address(s, tags[i].address, &nodes[wanted])))
+            !(out[i].problem = opcua_resolve_tag_address(s, &tags[i], &nodes[wanted])))
             indexes[wanted++] = i;
     }
     results = opcua_read(s, nodes, wanted, attributes, ATTRIBUTES);

@@ -98,6 +98,7 @@ static bool start_polling(struct plant_conf *conf)
         size_t begun = wire_begin(&frames, WIRE_START, poller.first_id + i);
 
         put_le_view(&frames, VIEW(""), 4);
+        wire_put_notes(&frames, nullptr);
         wire_put_settings(&frames, conf->devices.items[i].settings);
         wire_end(&frames, begun);
         poller.devices[i].model = model_new(conf->devices.items[i].settings, &output);

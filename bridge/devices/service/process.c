@@ -9,6 +9,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "bridge/devices/service/notes.h"
 #include "bridge/devices/service/ownership.h"
 #include "broker/core/broker.h"
 #include "broker/core/receipts/hold.h"
@@ -91,6 +92,7 @@ static void send_start(struct process *p, const struct live_device *d)
 
     model_forget_changes(d->model);
     put_le_view(&p->out, view_of(service.broker->data_dir), 4);
+    notes_write(d, &p->out);
     wire_put_settings(&p->out, d->settings);
     wire_end(&p->out, begun);
 }
@@ -271,7 +273,10 @@ static bool take_cycle(struct process *p, struct wire_frame *f, struct receipt *
         put_le(&r->confirmations, cycle, 8);
         wire_end(&r->confirmations, begun);
     }
-    return model_apply(d->model, &f->body);
+    if (!model_apply(d->model, &f->body))
+        return false;
+    notes_store(d);
+    return true;
 }
 
 static bool take_frames(struct process *p)

@@ -10,6 +10,7 @@
 #include "bridge/devices/service/gateway.h"
 #include "bridge/devices/service/inbox.h"
 #include "bridge/devices/service/intake.h"
+#include "bridge/devices/service/notes.h"
 #include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
 #include "bridge/devices/service/records.h"
@@ -202,6 +203,8 @@ static void tick_device(struct worker *w, struct live_device *d, bool is_second)
 {
     if (!service_reads(d))
         return;
+    if (is_second)
+        notes_store(d);
     hold_open(w);
     if (is_second && d->gateway)
         gateway_tick(d);
