@@ -1,6 +1,7 @@
 /* hbm_decoder.c - see hbm_decoder.h. */
 #include "bridge/devices/hbm/hbm_decoder.h"
 
+#include <math.h>
 #include <stdio.h>
 
 #include "bridge/devices/big_endian.h"
@@ -81,12 +82,18 @@ static uint64_t read_word(struct cursor *c, const struct hbm_signal *s, unsigned
     return s->_is_big_endian ? read_be(c, size) : read_le(c, size);
 }
 
+/* No measurement exceeds the integer types. One such sample would ruin the figures of its window. */
+static double measured(double x)
+{
+    return fabs(x) <= 0x1p64 ? x : NAN;
+}
+
 static double read_value(struct cursor *c, const struct hbm_signal *s)
 {
     uint64_t bits = read_word(c, s, s->_type->size);
 
     if (s->_type->is_float)
-        return s->_type->size == 4 ? float_of_bits((uint32_t)bits) : double_of_bits(bits);
+        return measured(s->_type->size == 4 ? float_of_bits((uint32_t)bits) : double_of_bits(bits));
     if (!s->_type->is_signed)
         return (double)bits;
     return s->_type->size == 4 ? (double)(int32_t)bits : (double)(int64_t)bits;
@@ -98,7 +105,7 @@ static void read_values(struct cursor *c, const struct hbm_signal *s, double *va
         const uint8_t *bytes = (const uint8_t *)read_bytes(c, count * sizeof(float)).p;
 
         for (size_t i = 0; i < count; i++)
-            values[i] = float_of_bits((uint32_t)le_get(bytes + i * sizeof(float), sizeof(float)));
+            values[i] = measured(float_of_bits((uint32_t)le_get(bytes + i * sizeof(float), sizeof(float))));
         return;
     }
     for (size_t i = 0; i < count; i++)

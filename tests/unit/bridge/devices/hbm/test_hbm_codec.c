@@ -1,4 +1,5 @@
 /* test_hbm_codec.c - blocks, times and the subscription of the DAQ Stream Protocol. */
+#include <math.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -219,6 +220,23 @@ static void test_a_response_names_the_refused_signals(void **state UNUSED)
     assert_non_null(strstr(error, "404"));
 }
 
+static void test_an_impossible_magnitude_is_no_number(void **state UNUSED)
+{
+    struct fixture f;
+
+    open_fixture(&f);
+    subscribe(&f);
+    feed_meta(&f, 5, "{'method':'data','params':{'pattern':'V','endian':'little','valueType':'real32'}}");
+    assert_int_equal(feed_block(&f, 1, 5, VIEW(""), VIEW("\xEC\x78\x2D\x61")), ST_OK); /* 2e20 */
+    assert_true(isnan(f.first_value));
+    assert_int_equal(feed_block(&f, 1, 5, VIEW(""), VIEW("\0\0\x80\x53")), ST_OK);
+    assert_true(f.first_value == 0x1p40);
+    feed_meta(&f, 5, "{'method':'data','params':{'pattern':'V','endian':'big','valueType':'real32'}}");
+    assert_int_equal(feed_block(&f, 1, 5, VIEW(""), VIEW("\xE1\x2D\x78\xEC")), ST_OK); /* -2e20 */
+    assert_true(isnan(f.first_value));
+    close_fixture(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -227,6 +245,7 @@ int main(void)
         cmocka_unit_test(test_a_rate_is_whole_if_its_binary_fraction_allows_that),
         cmocka_unit_test(test_an_unusable_signal_fails_alone_and_a_broken_block_ends_the_stream),
         cmocka_unit_test(test_a_signal_is_followed_to_another_number),
+        cmocka_unit_test(test_an_impossible_magnitude_is_no_number),
         cmocka_unit_test(test_the_device_chooses_port_and_path_but_no_header),
         cmocka_unit_test(test_a_response_names_the_refused_signals),
     };
