@@ -96,7 +96,7 @@ static const struct key device_rows[] = {
     { KEY(device_settings, nodes, TEXTS), .drivers = "modbus opcua s7 hart_ip hbm_stream", .applies_in_place = true },
     { KEY(device_settings, queue_size, INTEGER), .least = 1, .most = 1000000 },
 
-    { KEY(device_settings, security_policy, WORD), .drivers = "opcua", .words = "Basic256Sha256 Aes128_Sha256_RsaOaep Aes256_Sha256_RsaPss None" },
+    { KEY(device_settings, security_policy, WORD), .drivers = "opcua", .words = "Basic256Sha256 Aes128_Sha256_RsaOaep Aes256_Sha256_RsaPss Basic256 None" },
     { KEY(device_settings, security_mode, WORD), .drivers = "opcua", .words = "sign_and_encrypt sign none" },
     { KEY(device_settings, certfile, PATH), .drivers = "opcua" },
     { KEY(device_settings, keyfile, PATH), .drivers = "opcua" },

@@ -13,8 +13,9 @@ from support.azure.cloud import Cloud
 from support.azure.lake import Lake, parquet
 from support.nodes import ctl
 from support.nodes.broker import ROOT, Broker
+from support.nodes.cluster import Cluster
 from support.nodes.data_path import rule
-from support.nodes.devices import driver_pids
+from support.nodes.devices import USERS, Watcher, command, driver_pids, login
 from support.nodes.federation_peers import Site, accepting
 from support.opcua.cable import Cable
 from support.opcua.plc import PASSWORD, Plc, address, device_conf, make_certificate, require_driver
@@ -98,7 +99,8 @@ def lose_responses(plc, cable, name, values):
 
 @pytest.mark.parametrize("policy, mode, seen", [("Basic256Sha256", "sign_and_encrypt", "SignAndEncrypt"), ("Basic256Sha256", "sign", "Sign"),
                                                 ("Aes128_Sha256_RsaOaep", "sign_and_encrypt", "SignAndEncrypt"),
-                                                ("Aes256_Sha256_RsaPss", "sign_and_encrypt", "SignAndEncrypt"), ("None", "none", "None")])
+                                                ("Aes256_Sha256_RsaPss", "sign_and_encrypt", "SignAndEncrypt"), ("None", "none", "None"),
+                                                ("Basic256", "sign_and_encrypt", "SignAndEncrypt")])
 def test_each_policy_gives_a_subscription(plc, read, policy, mode, seen):
     """The server announces a host that does not exist, and sends its certificate with a chain."""
     name = f"Security.{policy}_{mode}"
@@ -635,3 +637,69 @@ def test_the_name_of_a_member_is_followed_to_another_node(plc, read):
     plc.rename(f"{block}.Inlet", "Outlet")
     plc.rename(f"{block}.Spare", "Inlet")
     device.until("tank", value={"Outlet": 1, "Inlet": 2}, quality="good", gap=True)
+
+
+def test_siemens_times_are_in_the_zone_that_the_device_names(plc, read):
+    plc.add("Zone.Since", "DTL", DTL)
+    device = read({"since": ("Zone.Since", "writable = true")}, 'time_zone = "Europe/Berlin", writers = [scada]')
+    assert device.until("since")["value"] == "2024-02-29T22:59:58.123456789Z"
+    assert device.command("since", "2027-07-15T06:00:00Z")["result"] == "ok"
+    device.until("since", value="2027-07-15T06:00:00Z")
+
+
+# ---- namespaces ----
+
+def next_value(device, tag):
+    return device.until(tag, lambda reading: reading["quality"] == "good")["value"]
+
+
+def test_a_tag_follows_its_namespace_until_it_is_edited_or_trusted(station, plc, read):
+    def configure(**indexes):
+        tags = {tag: (f"ns={index};i=6001", "writable = true") for tag, index in indexes.items()}
+        station.configure(plc.device(device.name, device.topic, tags, f"{FAST}, {PATIENT}\nwriters = [scada]"))
+
+    first = plc.arrangeNamespaces({"urn:oven": 180, "urn:press": 7})
+    device = read({}, "writers = [scada]")
+    configure(oven=first)
+    assert next_value(device, "oven") == 180
+
+    plc.arrangeNamespaces({"urn:press": 8, "urn:oven": 181})
+    assert next_value(device, "oven") == 181
+    assert device.command("oven", 182)["result"] == "ok"
+    assert plc.namespaceValues() == {"urn:press": 8, "urn:oven": 182}
+    assert next_value(device, "oven") == 182
+    configure(oven=first, press=first)    # a new tag means the index as it is now
+    assert next_value(device, "press") == 8
+
+    plc.arrangeNamespaces({"urn:saw": 30, "urn:mill": 40})
+    for tag in ("oven", "press"):
+        device.until(tag, quality="bad", reason="namespace_gone")
+    assert device.command("oven", 183)["result"] == "failed"
+    assert plc.namespaceValues() == {"urn:saw": 30, "urn:mill": 40}
+    configure(oven=first, press=first + 1)
+    assert next_value(device, "press") == 40
+    assert "server_certfile" in ctl.refused(station, "devices", "trust", device.name, "0" * 64)
+    ctl.ok(station, "devices", "trust", device.name)
+    assert next_value(device, "oven") == 30
+
+
+@pytest.mark.parametrize("is_clustered", [False, True])
+def test_the_namespace_of_a_tag_outlasts_a_crash(plc, is_clustered):
+    first = plc.arrangeNamespaces({"urn:oven": 180, "urn:press": 7})
+    conf = "log.console.level = info\n" + USERS + plc.device("d", "d", {"oven": (f"ns={first};i=6001", "writable = true")},
+                                                             f"{FAST}, {PATIENT}, heartbeat = 200ms, writers = [scada]")
+    with Cluster(3, conf, timeout_scale=1) if is_clustered else Broker(conf) as started:
+        nodes = list(started) if is_clustered else [started]
+        with login(nodes[0], "before", "d/#") as client:
+            watcher = Watcher(client)
+            watcher.until("d/oven", value=180)
+            client.publish("d/cmd", command("1", "oven", 181), 1)    # its id is stored behind the namespace
+            watcher.until("d/cmd_resp", result="ok")
+        owner = next(node for node in nodes if "device_online" in node.log_text())
+        owner.kill9()
+        plc.arrangeNamespaces({"urn:press": 8, "urn:oven": 182})
+        with login(nodes[nodes.index(owner) - 1] if is_clustered else owner.start(), "after", "d/oven") as client:
+            watcher = Watcher(client)
+            while (value := watcher.until("d/oven", quality="good")["value"]) in (180, 181):
+                pass
+            assert value == 182

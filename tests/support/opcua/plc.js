@@ -137,6 +137,23 @@ class Plc {
             this.add(`${name}.${field}`, fieldType, value[field]);
     }
 
+    // Gives the namespaces behind the CPU's own these URIs, and their variable i=6001 these values, as a restart of the server might.
+    // Returns the index of the first.
+    arrangeNamespaces(values) {
+        this.spares ??= [0, 1].map(i => this.space.registerNamespace(`urn:spare:${i}`).addVariable({ browseName: 'Value', nodeId: 'i=6001',
+            dataType: 'Int32', minimumSamplingInterval: 0 }));
+        Object.entries(values).forEach(([uri, value], i) => {
+            this.spares[i].namespace.namespaceUri = uri;
+            this.spares[i].setValueFromSource({ dataType: DataType.Int32, value });
+        });
+        this.closeSessions();
+        return this.spares[0].namespace.index;
+    }
+
+    namespaceValues() {
+        return Object.fromEntries(this.spares.map(node => [node.namespace.namespaceUri, node.readValue().value.value]));
+    }
+
     // The node keeps its ID.
     rename(name, browseName) {
         this.nodes.get(name).browseName.name = browseName;
@@ -363,7 +380,7 @@ exports.start = async ({ folder, port, certificate, key, users }) => {
         certificateFile: certificate, privateKeyFile: key, serverCertificateManager: manager, userCertificateManager: manager,
         serverInfo: { applicationUri: 'urn:SIMATIC.S7-1500.OPC-UA.Application:PLC_1' },
         nodeset_filename: [ua.nodesets.standard, path.join(folder, 's7.xml')],
-        securityPolicies: ['None', 'Basic256Sha256', 'Aes128_Sha256_RsaOaep', 'Aes256_Sha256_RsaPss'].map(name => ua.SecurityPolicy[name]),
+        securityPolicies: ['None', 'Basic256Sha256', 'Aes128_Sha256_RsaOaep', 'Aes256_Sha256_RsaPss', 'Basic256'].map(name => ua.SecurityPolicy[name]),
         userManager: { isValidUser: (name, password) => users[name] === password },
         maxConnectionsPerEndpoint: 100,
         serverCapabilities: { minSupportedSampleRate: 0, maxSessions: 64, maxSubscriptionsPerSession: 20, maxMonitoredItemsPerSubscription: 1000,
