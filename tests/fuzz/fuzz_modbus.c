@@ -18,7 +18,7 @@ static void check_answer(const struct tag *t, const struct modbus_point *p, cons
 
     if (modbus_check_answer(request, answer, &data) != 0)
         return;
-    value = modbus_decode(t, p, p->range.address, data, text);
+    value = modbus_decode(t, p, p->range.address, data, text).value;
     json_put_value(&json, &value);
     parsed = json_text_read(buffer_view(&json), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, NULL);
     if (!parsed)

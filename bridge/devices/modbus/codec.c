@@ -86,26 +86,41 @@ static size_t position_of(const struct tag *t, const struct modbus_point *p, siz
     return 2 * word + (i % 2 ^ (t->byte_order & MODBUS_BADC ? 1 : 0));
 }
 
-struct tag_value modbus_decode(const struct tag *t, const struct modbus_point *p, uint16_t first, struct view data,
-                               char text[MODBUS_STRING_MAX])
+/* A string ends at its first NUL. With one character in each register, that would leave at most the first one. */
+static struct reading read_string(struct view bytes)
+{
+    size_t len = strnlen(bytes.p, bytes.len);
+    bool   is_cut = false, has_text_at[2] = { false, false };
+
+    for (size_t i = 0; i < bytes.len; i++) {
+        has_text_at[i % 2] |= bytes.p[i] != '\0';
+        is_cut |= i > len && bytes.p[i] != '\0';
+    }
+    if (is_cut && has_text_at[0] != has_text_at[1])
+        return reading_bad("wide_string");
+    return (struct reading){ .value = { .kind = TAG_VALUE_STRING, .text = { bytes.p, len } } };
+}
+
+struct reading modbus_decode(const struct tag *t, const struct modbus_point *p, uint16_t first, struct view data,
+                             char text[MODBUS_STRING_MAX])
 {
     size_t         offset = (size_t)p->range.address - first;
     const uint8_t *bytes = (const uint8_t *)data.p;
     uint64_t       bits = 0;
 
     if (p->range.table >= MODBUS_COIL)
-        return tag_value_from_bits(TAG_BOOL, bytes[offset / 8] >> offset % 8 & 1);
+        return (struct reading){ .value = tag_value_from_bits(TAG_BOOL, bytes[offset / 8] >> offset % 8 & 1) };
     bytes += 2 * offset;
     if (p->type == TAG_STRING) {
         for (size_t i = 0; i < (size_t)t->length; i++)
             text[i] = (char)bytes[position_of(t, p, i)];
-        return (struct tag_value){ .kind = TAG_VALUE_STRING, .text = { text, strnlen(text, (size_t)t->length) } };
+        return read_string((struct view){ text, (size_t)t->length });
     }
     for (size_t i = 0; i < 2 * (size_t)p->range.count; i++)
         bits = bits << 8 | bytes[position_of(t, p, i)];
     if (p->type == TAG_BOOL)
         bits = t->bit >= 0 ? bits >> t->bit & 1 : bits != 0;
-    return tag_value_from_bits((enum tag_type)p->type, bits);
+    return (struct reading){ .value = tag_value_from_bits((enum tag_type)p->type, bits) };
 }
 
 /* ---- requests ---- */

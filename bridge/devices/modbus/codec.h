@@ -59,8 +59,8 @@ enum tag_type modbus_type_of(const struct tag *t);
 /* Whether a correct answer can have the same bytes as the request. */
 bool modbus_may_be_own_answer(const struct modbus_pdu *request);
 /* `data` is the answer to a read from `first` that covers the point. A string lies in `text`. */
-struct tag_value modbus_decode(const struct tag *t, const struct modbus_point *p, uint16_t first, struct view data,
-                               char text[MODBUS_STRING_MAX]);
+struct reading modbus_decode(const struct tag *t, const struct modbus_point *p, uint16_t first, struct view data,
+                             char text[MODBUS_STRING_MAX]);
 
 struct modbus_frame {
     uint16_t    transaction;

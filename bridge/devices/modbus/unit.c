@@ -348,7 +348,7 @@ static void take_poll(struct unit *u, const struct job *j, unsigned exception, s
     join_cycle(u, b, now_ms);
     plan_note_read(&u->plan, b);
     for (struct planned_tag *t = u->plan.tags + b->first; t < u->plan.tags + b->first + b->count; t++) {
-        struct reading r = { .value = modbus_decode(&u->settings->tags[t->tag], &t->point, b->range.address, data, text) };
+        struct reading r = modbus_decode(&u->settings->tags[t->tag], &t->point, b->range.address, data, text);
 
         if (t->is_failing && !u->merge_ms)
             u->merge_ms = now_ms + MERGE_AFTER_MS;
@@ -386,7 +386,7 @@ static void take_read(struct unit *u, unsigned exception, struct view data)
     struct reading      r = reading_bad(reason_of(exception));
 
     if (t && !exception)
-        r = (struct reading){ .value = modbus_decode(t, &point, point.range.address, data, text) };
+        r = modbus_decode(t, &point, point.range.address, data, text);
     add_requested_reading(u, &r);
 }
 

@@ -43,6 +43,14 @@ def test_pymodbus_is_read_and_written_with_rtu_frames_over_tcp(station):
             plant.until(tag, value=value)
 
 
+def test_a_string_with_one_character_in_each_register_is_bad(station):
+    registers = {"low": [0x004D, 0x006F], "high": [0x4D00, 0x6F00], "short": [0x4D00, 0], "rest": [0x4D6F, 0x0078], "empty": [0, 0]}
+    tags = "\n".join(f"tags.{name} {{ address = {2 * i}, type = string, length = 4 }}" for i, name in enumerate(registers))
+    with tcp_server([word for words in registers.values() for word in words]) as port, station.reading(device(port, [], tags)) as plant:
+        readings = [plant.until(name) for name in registers]
+    assert [r.get("reason", r["value"]) for r in readings] == ["wide_string", "wide_string", "M", "Mo", ""]
+
+
 def test_a_damaged_answer_is_read_again_without_waiting_for_the_timeout(station):
     ours, theirs = os.openpty()
     tty.setraw(theirs)
