@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -15,6 +16,7 @@
 #include "conf/settings/compat/old_forms.h"
 #include "conf/settings/convert.h"
 #include "conf/settings/features/loopback_exception.h"
+#include "conf/settings/features/role_order.h"
 #include "conf/settings/hocon/hocon.h"
 #include "conf/settings/load.h"
 #include "conf/settings/nanomq/nanomq.h"
@@ -635,10 +637,44 @@ static struct conf_value *interpret_request(struct put *p, struct conf_value *as
     return asked;
 }
 
+/* The members of a JSON object have no order, and many libraries sort them. */
+static bool has_ordered_keys(const struct conf_change *c)
+{
+    json_t *json = c->file ? NULL : json_loadb(c->text.p, c->text.len, JSON_DECODE_INT_AS_REAL, NULL);
+
+    json_decref(json);
+    return json == NULL;
+}
+
+/* The next cluster.hocon. `sent` is the request as it came, and `asked` what it means. */
+static struct conf_value *merge_request(struct put *p, const struct conf_value *sent, struct conf_value *before,
+                                        struct conf_value *asked)
+{
+    struct conf_arena       *arena = &p->wanted.arena;
+    struct conf_value       *after = conf_value_merge(arena, before ? before : new_object(p), asked);
+    const struct conf_value *list = conf_value_at(sent, "authorization." CONF_ROLE_ORDER);
+    bool is_move = list && !conf_value_is_same(list, conf_value_at(p->stored, "authorization." CONF_ROLE_ORDER));
+    struct role_order_change order = { .source = p->file->source,
+                                       .stored = p->stored,
+                                       .given = role_order_of(arena, sent),
+                                       .is_import = p->change->is_import,
+                                       .may_store_list = !p->file->omits };
+
+    if (order.given && !is_move && !has_ordered_keys(p->change))
+        order.given = NULL;
+    if (!role_order_keep(arena, &order, &after) && is_move && !order.is_import)
+        refuse(
+            p, "authorization.roles",
+            order.may_store_list
+                ? "the roles of the configuration files keep the order that they have there; edit it there"
+                : "stored roles stay between those of base.hocon and the main file until the feature level is raised");
+    return after;
+}
+
 enum status conf_cluster_file_change(const struct conf_cluster_file *f, const struct conf_change *c)
 {
     struct put         p = { .file = f, .change = c };
-    struct conf_value *asked = NULL, *before = NULL;
+    struct conf_value *asked = NULL, *before = NULL, *after = NULL;
     enum status        st = ST_INVALID;
 
     conf_report_init(&p.report);
@@ -651,14 +687,16 @@ enum status conf_cluster_file_change(const struct conf_cluster_file *f, const st
     if (asked)
         before = read_file(&p.before, f->path);
     if (before) {
-        asked = conf_upgrade(&p.wanted.arena, without_read_only(&p, asked));
+        struct conf_value *sent = conf_upgrade(&p.wanted.arena, without_read_only(&p, asked));
+
         before = conf_upgrade(&p.wanted.arena, before);
-        asked = interpret_request(&p, asked, &before);
+        asked = role_order_put(&p.wanted.arena, interpret_request(&p, sent, &before), NULL);
+        after = merge_request(&p, sent, before, asked);
     } else {
         refuse_all(&p, &p.report);
     }
     if (p.errors == 0)
-        st = replace_file(&p, conf_value_merge(&p.wanted.arena, before ? before : new_object(&p), asked), asked);
+        st = replace_file(&p, after, asked);
 out:
     conf_unref(p.current);
     hocon_fini(&p.before);

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 
 #include "broker/lib/base/mem.h"
+#include "conf/settings/features/role_order.h"
 #include "conf/settings/hocon/edit.h"
 #include "conf/settings/nanomq/nanomq.h"
 #include "conf/settings/schema.h"
@@ -266,5 +267,7 @@ struct conf_value *conf_layers_read(struct hocon *h, const struct conf_source *s
     }
     for (size_t i = 0; i < src->override_count && last == LAYER_ALL; i++)
         put_override(h, over, src->overrides[i]);
-    return root && h->report->errors == errors ? conf_value_merge(&h->arena, root, over) : NULL;
+    if (!root || h->report->errors != errors)
+        return NULL;
+    return role_order_apply(&h->arena, conf_value_merge(&h->arena, root, over), root, cluster_file);
 }

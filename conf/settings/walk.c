@@ -437,6 +437,42 @@ static const char *shown_text(const struct entry *e, bool is_brief, struct buffe
     return buffer_view(room).p;
 }
 
+/* Whether the order differs other than by roles that have gone, or have been added at the end. */
+static bool has_moved_role(const struct conf *before, const struct conf *after)
+{
+    const struct conf_value *now = conf_value_at(after->_tree, "authorization.roles");
+    size_t                   next = 0;
+
+    for (size_t i = 0; i < before->authorization.roles_count; i++) {
+        const char *name = before->authorization.roles[i].name;
+
+        if (conf_value_get(now, view_of(name)) && strcmp(name, after->authorization.roles[next++].name) != 0)
+            return true;
+    }
+    return false;
+}
+
+static const char *role_names(const struct conf *c, struct buffer *out)
+{
+    for (size_t i = 0; i < c->authorization.roles_count; i++)
+        buffer_printf(out, "%s%s", i ? ", " : "[", c->authorization.roles[i].name);
+    buffer_printf(out, "]%c", '\0');
+    return buffer_view(out).p;
+}
+
+/* Roles are the only settings by name whose order has a meaning. */
+static bool report_role_order(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg)
+{
+    struct buffer was = { 0 }, is = { 0 };
+    bool          has_moved = has_moved_role(before, after);
+
+    if (has_moved && fn)
+        fn(arg, "authorization.roles", role_names(before, &was), role_names(after, &is), AT_ONCE);
+    buffer_fini(&was);
+    buffer_fini(&is);
+    return has_moved;
+}
+
 static size_t report_changes(const struct conf *before, const struct conf *after, struct same_rules same, bool is_brief,
                              conf_change_fn *fn, void *arg)
 {
@@ -466,7 +502,7 @@ static size_t report_changes(const struct conf *before, const struct conf *after
     free(changes);
     entries_fini(&old);
     entries_fini(&new);
-    return reported;
+    return reported + report_role_order(before, after, fn, arg);
 }
 
 size_t conf_diff(const struct conf *before, const struct conf *after, conf_change_fn *fn, void *arg)

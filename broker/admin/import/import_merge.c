@@ -7,6 +7,7 @@
 #include "broker/admin/settings/settings.h"
 #include "conf/settings/changes/entries.h"
 #include "conf/settings/conf.h"
+#include "conf/settings/features/role_order.h"
 #include "conf/settings/hocon/edit.h"
 
 /* One place in the three trees. */
@@ -162,9 +163,34 @@ static struct conf_value *merge_place(const struct import_merge *m, struct place
     return has_members ? merge_members(m, &at) : at.imported;
 }
 
+/* `names` is the order of the file, and may be NULL. */
+static void note_other_role_order(const struct import_merge *m, const struct conf_value *names)
+{
+    const struct conf_authorization *own = &m->plan->conf->authorization;
+    size_t                           last = 0;
+
+    for (uint32_t i = 0; names && i < names->count; i++) {
+        for (size_t at = 0; at < own->roles_count; at++) {
+            if (strcmp(own->roles[at].name, names->items[i]->text) != 0)
+                continue;
+            if (at < last) {
+                import_plan_note_difference(m->plan, VIEW("authorization.roles"),
+                                            "the file has another order; the present roles keep their places");
+                return;
+            }
+            last = at;
+        }
+    }
+}
+
 struct conf_value *import_merge_settings(const struct import_merge *m, struct conf_value *imported,
                                          struct conf_value *stored)
 {
+    struct conf_value *role_order = role_order_of(m->arena, imported), *chosen;
+
     assert(conf_is_object(imported));
-    return merge_members(m, &(struct place){ "", imported, stored, conf_without(m->arena, m->plan->conf->_tree, ""), false });
+    imported = role_order_put(m->arena, imported, NULL);
+    chosen = merge_members(m, &(struct place){ "", imported, stored, conf_without(m->arena, m->plan->conf->_tree, ""), false });
+    note_other_role_order(m, role_order);
+    return conf_value_at(chosen, "authorization.roles") ? role_order_put(m->arena, chosen, role_order) : chosen;
 }
