@@ -12,6 +12,7 @@ struct auth_question {
     struct acl_policy  *policy;     /* one reference */
     struct client_info *client;     /* not to be looked at once it is cancelled */
     struct auth_access  access;     /* its topic is text[] */
+    uint64_t            version;    /* acl_policy_version() when it was first asked */
     unsigned            step;       /* who is being asked */
     auth_verdict_fn    *done;       /* NULL: nobody waits any more */
     void               *arg;

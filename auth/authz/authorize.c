@@ -72,16 +72,17 @@ static void remember(const struct acl_policy *p, struct client_info *client, con
     acl_cache_put(client_info_decisions(client), acl_policy_version(p), a, allowed, &limits);
 }
 
-/* `by`: who gave the answer, unless nobody did. */
+/* `by`: who gave the answer, unless nobody did. An answer to an `inquiry` during which the rules have changed is not cached. */
 static enum auth_verdict conclude(const struct acl_policy *p, struct client_info *client, const struct auth_access *a,
-                                  enum acl_answer answer, const char *by)
+                                  enum acl_answer answer, const char *by, const struct auth_question *inquiry)
 {
     bool allowed = answer == ACL_IGNORE ? acl_no_match_allows(p, client) : answer == ACL_ALLOW;
 
     metric_inc(answer == ACL_IGNORE  ? METRIC_AUTHORIZATION_NOMATCH
                : answer == ACL_ALLOW ? METRIC_AUTHORIZATION_MATCHED_ALLOW
                                      : METRIC_AUTHORIZATION_MATCHED_DENY);
-    remember(p, client, a, allowed);
+    if (!inquiry || inquiry->version == acl_policy_version(p))
+        remember(p, client, a, allowed);
     return count(allowed, answer == ACL_IGNORE ? "default" : by);
 }
 
@@ -107,7 +108,7 @@ static enum auth_verdict conclude_question(const struct acl_policy *p, struct cl
     bool lacks_answer = inquiry && inquiry->source_failed && p->denies_on_failure;
 
     if (answer != ACL_DENY || !(lacks_answer || must_log_in_again(p, client)))
-        return conclude(p, client, a, answer, by);
+        return conclude(p, client, a, answer, by, inquiry);
     (void)count(false, by);
     has_provider_failed = true;
     return AUTH_DENIED;
@@ -135,7 +136,7 @@ static struct auth_question *question_new(struct acl_policy *p, struct client_in
 {
     struct auth_question *x = mem_alloc(sizeof(*x) + a->topic.len);
 
-    *x = (struct auth_question){ .policy = p, .client = client, .access = *a };
+    *x = (struct auth_question){ .policy = p, .client = client, .access = *a, .version = acl_policy_version(p) };
     atomic_fetch_add_explicit(&p->refs, 1, memory_order_relaxed);
     memcpy(x->text, a->topic.p, a->topic.len);
     x->access.topic.p = x->text;
@@ -198,7 +199,7 @@ static void on_provider_answer(void *question, enum provider_answer given)
         allowed =
             count(given == PROVIDER_SKIPPED && acl_no_match_allows(x->policy, x->client), "exhook") == AUTH_ALLOWED;
     else
-        allowed = conclude(x->policy, x->client, &x->access, answer, "exhook") == AUTH_ALLOWED;
+        allowed = conclude(x->policy, x->client, &x->access, answer, "exhook", x) == AUTH_ALLOWED;
     has_provider_failed = is_missing;
     x->done(x->arg, allowed);
     has_provider_failed = false;

@@ -9,6 +9,7 @@
 #include <event2/event.h>
 
 #include "auth/auth.h"
+#include "auth/changes.h"
 #include "auth/client_info.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/session/durable_receipts.h"
@@ -46,7 +47,14 @@ struct incoming {
     bool           taken;    /* as in publish_request */
     struct waiting_publish *retried; /* its copy, if it has waited; or NULL */
     struct screening *screening; /* its finished screening; or NULL */
+    uint64_t          access_version; /* as in struct waiting_publish */
 };
+
+static void hold_incoming(struct connection *c, const struct incoming *in, struct auth_question *question)
+{
+    packet_hold(c, question, in->flags, in->body, in->p.topic);
+    c->extra->held->access_version = in->access_version;
+}
 
 static bool follows_waiting(const struct connection *c, const struct incoming *in)
 {
@@ -260,7 +268,7 @@ static void await_screening(struct connection *c, const struct incoming *in, str
         waiting_publish_await(c, s);
         return;
     }
-    packet_hold(c, NULL, in->flags, in->body, in->p.topic);
+    hold_incoming(c, in, NULL);
     c->extra->held->screening = s;
     s->done = on_screened;
     s->arg = c;
@@ -324,6 +332,7 @@ static enum mqtt_reason let_wait(struct connection *c, const struct incoming *in
 
     w->is_logged = (w->is_logged && w->cause == r.drop) || log_wait(c, p, r);
     w->cause = r.drop;
+    w->access_version = in->access_version;
     w->has_paid |= r.has_paid;
     w->must_wait = true;
     if (!in->retried)
@@ -402,7 +411,7 @@ static enum mqtt_reason refuse(struct connection *c, const struct incoming *in, 
         return RC_SUCCESS;
     stored = p->qos == 2 ? durable_stored_receipt(c->session, p->packet_id) : STORED_RECEIPT_NO;
     if (stored == STORED_RECEIPT_NOT_LOADED && !in->retried) {
-        packet_hold(c, NULL, in->flags, in->body, p->topic);
+        hold_incoming(c, in, NULL);
         c->extra->held->refusal = r;
         c->extra->held->refusal.note = NULL;
         durable_load_receipts(c->session, on_receipts_loaded);
@@ -582,7 +591,7 @@ static bool repeats_taken_message(const struct connection *c, const struct publi
 /* It goes on as if it had just been read. */
 static struct incoming incoming_of_held(struct connection *c, const struct held_packet *h)
 {
-    struct incoming  in = { .flags = h->flags, .body = h->body };
+    struct incoming  in = { .flags = h->flags, .body = h->body, .access_version = h->access_version };
     enum mqtt_reason reason = decode_publish(h->body, h->flags, c->version, c->zone->mqtt.strict_mode, &in.p);
 
     assert(reason == RC_SUCCESS);    /* it was, before */
@@ -599,6 +608,29 @@ static void end_held(struct connection *c, struct held_packet *h, enum mqtt_reas
         connection_close(c, reason, reason_name((uint8_t)reason));
 }
 
+static bool access_has_changed(const struct connection *c, const struct incoming *in)
+{
+    return auth_changes_concern(c->client->client_id, c->client->username, in->access_version);
+}
+
+/* With AUTH_ASKING the packet is held until done() is called. */
+static inline enum auth_verdict authorize(struct connection *c, struct incoming *in, auth_verdict_fn *done)
+{
+    const struct publish *p = &in->p;
+    struct view           topic = topic_to_authorize(c->conf, p->topic);
+    struct auth_access    a = { AUTH_PUBLISH, topic, p->qos, p->retain, c->worker->now_ms, &c->worker->mailbox };
+    struct auth_question *question;
+    enum auth_verdict     verdict;
+
+    in->access_version = auth_changes_latest();
+    verdict = auth_authorize(c->client, &a, done, c, &question);
+    if (UNLIKELY(verdict == AUTH_ASKING))
+        hold_incoming(c, in, question);
+    return verdict;
+}
+
+static enum mqtt_reason take_if_authorized(struct connection *c, struct incoming *in);
+
 static void on_verdict(void *arg, bool allowed)
 {
     struct connection  *c = arg;
@@ -608,34 +640,50 @@ static void on_verdict(void *arg, bool allowed)
     if (!h)
         return;
     in = incoming_of_held(c, h);
-    end_held(c, h, allowed ? take(c, &in) : refuse_denied(c, &in));
+    if (allowed && access_has_changed(c, &in))
+        end_held(c, h, take_if_authorized(c, &in));
+    else
+        end_held(c, h, allowed ? take(c, &in) : refuse_denied(c, &in));
+}
+
+static void on_verdict_after_screening(void *arg, bool allowed);
+
+/* Frees h, or passes its screening on to the packet that is held next. */
+static void publish_screened(struct connection *c, struct held_packet *h, enum auth_verdict verdict)
+{
+    struct incoming in = incoming_of_held(c, h);
+
+    in.screening = h->screening;
+    if (verdict == AUTH_ALLOWED && access_has_changed(c, &in))
+        verdict = authorize(c, &in, on_verdict_after_screening);
+    if (verdict == AUTH_ASKING) {
+        c->extra->held->screening = h->screening;
+        h->screening = NULL;
+        held_packet_free(h);
+        return;
+    }
+    end_held(c, h, verdict == AUTH_ALLOWED ? publish_by_qos(c, &in) : refuse_denied(c, &in));
+}
+
+static void on_verdict_after_screening(void *arg, bool allowed)
+{
+    struct held_packet *h = packet_release(arg);
+
+    if (h)
+        publish_screened(arg, h, allowed ? AUTH_ALLOWED : AUTH_DENIED);
 }
 
 static void on_screened(void *arg)
 {
-    struct connection  *c = arg;
-    struct held_packet *h = packet_release(c);
-    struct incoming     in;
-
-    if (!h)
-        return;
-    in = incoming_of_held(c, h);
-    in.screening = h->screening;
-    end_held(c, h, publish_by_qos(c, &in));
+    on_verdict_after_screening(arg, true);
 }
 
 static inline enum mqtt_reason take_if_authorized(struct connection *c, struct incoming *in)
 {
-    const struct publish *p = &in->p;
-    struct view           topic = topic_to_authorize(c->conf, p->topic);
-    struct auth_access    a = { AUTH_PUBLISH, topic, p->qos, p->retain, c->worker->now_ms, &c->worker->mailbox };
-    struct auth_question *question;
-
-    switch (auth_authorize(c->client, &a, on_verdict, c, &question)) {
+    switch (authorize(c, in, on_verdict)) {
     case AUTH_ALLOWED:
         return take(c, in);
     case AUTH_ASKING:
-        packet_hold(c, question, in->flags, in->body, p->topic);
         return RC_SUCCESS;
     case AUTH_DENIED:
     default:
@@ -664,16 +712,40 @@ static void on_receipts_loaded(struct connection *c, bool is_loaded)
         end_held(c, h, refuse(c, &in, h->refusal));
 }
 
-/* It has passed authorization. */
+static void on_verdict_for_waiting(void *arg, bool allowed)
+{
+    struct held_packet *h = packet_release(arg);
+
+    if (h)
+        waiting_publish_resume(arg, allowed, h->access_version);
+    held_packet_free(h);
+}
+
+static enum mqtt_reason publish_waiting(struct connection *c, struct incoming *in)
+{
+    enum auth_verdict verdict = in->retried->is_denied ? AUTH_DENIED : AUTH_ALLOWED;
+
+    if (verdict == AUTH_ALLOWED && access_has_changed(c, in))
+        verdict = authorize(c, in, on_verdict_for_waiting);
+    if (verdict == AUTH_ASKING) {
+        in->retried->must_wait = true;
+        return RC_SUCCESS;
+    }
+    if (verdict == AUTH_DENIED)
+        return refuse_denied(c, in);
+    in->retried->access_version = in->access_version;
+    return publish_by_qos(c, in);
+}
+
 void handle_waiting_publish(struct connection *c, struct waiting_publish *w)
 {
-    struct incoming  in = { .flags = w->flags, .body = w->body, .retried = w, .screening = w->screening };
+    struct incoming  in = { .flags = w->flags, .body = w->body, .retried = w, .screening = w->screening, .access_version = w->access_version };
     enum mqtt_reason reason = decode_publish(w->body, w->flags, c->version, c->zone->mqtt.strict_mode, &in.p);
 
     if (reason == RC_SUCCESS) {
         in.p.topic = w->topic;
         in.taken = repeats_taken_message(c, &in.p);
-        reason = publish_by_qos(c, &in);
+        reason = publish_waiting(c, &in);
     }
     if (reason != RC_SUCCESS)
         connection_close(c, reason, reason_name((uint8_t)reason));
@@ -747,7 +819,7 @@ static void await_first_copy(struct connection *c, const struct incoming *in)
 {
     struct held_packet *h;
 
-    packet_hold(c, NULL, in->flags, in->body, in->p.topic);
+    hold_incoming(c, in, NULL);
     h = c->extra->held;
     h->since_ms = c->worker->now_ms;
     h->poll = event_new(c->worker->base, -1, EV_PERSIST, on_first_copy_poll, c);
@@ -776,6 +848,7 @@ enum mqtt_reason handle_publish(struct connection *c, const struct frame *f, str
     in.retried = NULL;
     in.taken = false;
     in.screening = NULL;
+    in.access_version = 0;
     if (UNLIKELY(p->dup))
         durable_note_resend(c->session);
     if (UNLIKELY(follows_waiting(c, &in)) && waiting_publishes_include(c, p))

@@ -45,6 +45,7 @@ struct held_packet {
     struct screening     *screening; /* owned; or NULL */
     struct event         *poll;      /* while it waits for the outcome of its first copy; or NULL */
     uint64_t              since_ms;  /* of that wait */
+    uint64_t              access_version; /* as in struct waiting_publish */
     uint8_t               flags;     /* of the fixed header */
     struct view           topic;     /* what its alias stands for */
     struct view           body;

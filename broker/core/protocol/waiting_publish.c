@@ -302,6 +302,18 @@ void waiting_publish_await(struct connection *c, struct screening *s)
     c->extra->waits->publishes->first->must_wait = true;
 }
 
+/* A denial is acted on at once or asked for again, because its cause is known only now (auth_provider_has_failed()). */
+void waiting_publish_resume(struct connection *c, bool is_allowed, uint64_t access_version)
+{
+    struct waiting_publishes *all = find_waiting(c);
+
+    assert(all && all->first);
+    if (is_allowed)
+        all->first->access_version = access_version;
+    all->first->is_denied = !is_allowed && may_publish(c);
+    retry_connection(all);
+}
+
 /* Round robin, one message a turn, until nobody gets any further. Whoever was served last is the last in the next call. */
 static void take_turns(struct worker *w, bool only_at_shared_rates)
 {

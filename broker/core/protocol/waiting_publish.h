@@ -6,7 +6,8 @@
  * and tried again, and its acknowledgement keeps its place in the ack queue [MQTT-4.6.0-2]. The connection is still read, so
  * PINGREQ, acknowledgements and DISCONNECT are handled, and a resend is recognized. At a rate or quota all later messages wait
  * too; otherwise those of other topics pass. Only a client that ignores the missing acknowledgements is no longer read, until the
- * copies have been published. The waiting connections of a worker take turns, one message each.
+ * copies have been published. The waiting connections of a worker take turns, one message each. A packet is authorized again at its
+ * turn if its client's access may have changed since.
  *
  * Ownership  the connection's (disk_waits.publishes). What still waits at its end is counted as dropped.
  * Threads    the connection's worker.
@@ -23,9 +24,11 @@ struct waiting_publish {
     struct waiting_publish *_next;
     struct pending_ack     *_ack;       /* NULL at QoS 0 */
     struct screening       *screening;  /* owned; or NULL */
+    uint64_t                access_version; /* auth_changes_latest() before it was last authorized */
     enum drop_reason        cause;      /* DROPPED_QUOTA_EXCEEDED: a rate or quota */
     bool                    has_paid;   /* the rates of its listener and zone have been charged */
     bool                    is_logged;
+    bool                    is_denied;  /* by the server that was asked again */
     bool                    must_wait;  /* the outcome of handle_waiting_publish() */
     uint16_t                packet_id;
     uint8_t                 flags;      /* of the fixed header */
@@ -36,6 +39,8 @@ struct waiting_publish {
 void waiting_publish_add(struct connection *c, const struct waiting_publish *w, uint8_t qos);
 /* The packet that is being tried again has to be screened first. Takes over `s`. */
 void waiting_publish_await(struct connection *c, struct screening *s);
+/* A server has answered about the first packet, which is tried again. */
+void waiting_publish_resume(struct connection *c, bool is_allowed, uint64_t access_version);
 
 /* The next two only while some wait. Whether the packet resends one that is not acknowledged yet. */
 MUST_USE bool waiting_publishes_include(const struct connection *c, const struct publish *p);
