@@ -6,6 +6,7 @@
  *                          └─► the housekeeping thread lists the sessions that are only on disk ─► the same
  *   a session is resumed ─► a job; nothing is delivered until it is done
  *
+ * A job asks about the subscriptions, then about the topics of messages whose subscription is gone, then about the will.
  * Only a definite answer suspends a subscription or resumes it (suspension.h). A job that meets a failing source is repeated later.
  * A server announces no change, so denied subscriptions are also checked from time to time, and before they expire.
  * Their sessions stay in memory while offline, as far as there is room; the others wait on disk for a later listing.
@@ -29,6 +30,7 @@
 #include "broker/core/protocol/pending_connect.h"
 #include "broker/core/protocol/topic_prefix.h"
 #include "broker/core/session/leftover.h"
+#include "broker/core/session/orphaned_messages.h"
 #include "broker/core/session/registry.h"
 #include "broker/core/session/session.h"
 #include "broker/core/session/subscription_review.h"
@@ -64,6 +66,7 @@ struct job {
     struct node                link; /* on sweep.ready or sweep.postponed, or on neither while a source is asked */
     struct connection         *connection;
     struct subscription_review review; /* while has_begun */
+    struct orphaned_messages   orphans; /* while is_at_orphans; `review` then has their topics */
     struct auth_question      *question;
     uint32_t                   due_s;      /* while postponed */
     uint16_t                   held_quota; /* the session's send_quota while delivery is held; otherwise 0 */
@@ -71,6 +74,7 @@ struct job {
     bool                       is_resume;
     bool                       is_takeover; /* the resumed session had no owner */
     bool                       is_poll; /* it asks only about denied subscriptions */
+    bool                       is_at_orphans;
     bool                       is_at_will;
     bool                       source_failed;
     bool                       is_stale; /* it is repeated when it is done */
@@ -153,6 +157,14 @@ static void postpone(struct job *j, uint32_t delay_s)
 
 static void on_answer(void *arg, enum auth_review answer);
 
+static void apply_to_orphans(struct job *j, enum auth_review answer)
+{
+    bool is_unanswered = answer == REVIEW_UNKNOWN || answer == REVIEW_SOURCE_FAILED;
+
+    if (answer == REVIEW_DENIED || (is_unanswered && j->is_takeover))
+        orphaned_messages_deny(&j->orphans, j->review.mounted.filter);
+}
+
 static void apply_answer(struct job *j, enum auth_review answer)
 {
     struct session    *s = j->connection->session;
@@ -160,8 +172,11 @@ static void apply_answer(struct job *j, enum auth_review answer)
 
     j->source_failed |= answer == REVIEW_SOURCE_FAILED;
     if (!j->is_at_will)
-        subscription_review_apply(&j->review, s,
-                                  subscription_review_weigh(&j->review, s->worker, j->connection->client, answer));
+        answer = subscription_review_weigh(&j->review, s->worker, j->connection->client, answer);
+    if (j->is_at_orphans)
+        apply_to_orphans(j, answer);
+    else if (!j->is_at_will)
+        subscription_review_apply(&j->review, s, answer);
     if (!j->is_at_will || answer != REVIEW_DENIED)
         return;
     log_refusal(REFUSAL_AT(ACCESS, NO_COUNTER, .ctx = &ctx, .reason = "not_authorized", .topic = s->will->topic),
@@ -194,6 +209,25 @@ static void ask_about_subscription(struct job *j)
         ask_about(j, &j->review.access);
     else
         apply_answer(j, answer);
+}
+
+/* They are looked for last, because the client may unsubscribe while a source is asked about a subscription. */
+static void begin_orphans(struct job *j)
+{
+    struct subscription_review topics = { .suspended = j->review.suspended, .is_takeover = j->is_takeover };
+
+    subscription_review_fini(&j->review);
+    j->review = topics;
+    j->is_at_orphans = true;
+    if (!j->is_poll)
+        orphaned_messages_find(&j->orphans, j->connection->session, &j->review);
+}
+
+static void end_orphans(struct job *j)
+{
+    orphaned_messages_remove_denied(&j->orphans, j->connection->session);
+    orphaned_messages_fini(&j->orphans);
+    j->is_at_orphans = false;
 }
 
 static void ask_about_will(struct job *j)
@@ -258,10 +292,14 @@ static bool run_job(struct job *j, unsigned *steps)
     }
     while (!j->question && !j->is_at_will && *steps > 0) {
         (*steps)--;
-        if (subscription_review_step(&j->review))
+        if (subscription_review_step(&j->review)) {
             ask_about_subscription(j);
-        else
+        } else if (!j->is_at_orphans) {
+            begin_orphans(j);
+        } else {
+            end_orphans(j);
             ask_about_will(j);
+        }
     }
     if (j->question)
         return false;
@@ -376,7 +414,7 @@ static void on_connected(struct connection *c)
     uint16_t        quota = s->send_quota;
     struct job     *j;
 
-    if (LIKELY(session_subscription_count(s) == 0) || !is_subject_to_rules(c))
+    if (LIKELY(!session_may_have_orphans(s) && session_subscription_count(s) == 0) || !is_subject_to_rules(c))
         return;
     j = job_new(c);
     j->is_resume = true;
@@ -403,6 +441,7 @@ static void on_disconnected(struct connection *c, struct session *s, const char 
         s->send_quota = j->held_quota;
     if (j->has_begun)
         subscription_review_fini(&j->review);
+    orphaned_messages_fini(&j->orphans);
     job_free(j);
 }
 

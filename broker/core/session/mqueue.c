@@ -299,6 +299,20 @@ bool mqueue_pop_superseded(struct mqueue *q, const struct message *newer, uint8_
     return false;
 }
 
+void mqueue_take_each(struct mqueue *q, bool (*take)(const struct queued *item, void *arg), void *arg)
+{
+    for (uint32_t k = 0; q && k < q->rings; k++) {
+        for (uint32_t i = 0; i < q->ring[k].span; i++) {
+            struct queued *slot = slot_at(&q->ring[k], i);
+
+            if (slot->message && take(slot, arg)) {
+                count_removal(q, slot);
+                (void)ring_take(&q->ring[k], slot);
+            }
+        }
+    }
+}
+
 void mqueue_sample(const struct mqueue *q, uint32_t count, void (*fn)(const struct queued *item, void *arg), void *arg)
 {
     for (uint32_t k = 0; q && k < q->rings; k++) {

@@ -78,5 +78,8 @@ const struct queued *mqueue_peek_qos0(struct mqueue *q);
 MUST_USE bool mqueue_pop_qos0(struct mqueue *q, struct queued *out);
 /* Takes out a message from the retained store that has the topic of `newer`, if `newer` could overtake it at this QoS. */
 MUST_USE bool mqueue_pop_superseded(struct mqueue *q, const struct message *newer, uint8_t qos, struct queued *out);
+/* Offers each message to take(), oldest first. If that returns true, the message leaves the queue, and is the caller's to
+ * release after this call. take() must leave the queue alone. */
+void mqueue_take_each(struct mqueue *q, bool (*take)(const struct queued *item, void *arg), void *arg);
 /* Calls fn for each, oldest first of the highest priority first. */
 void mqueue_each(const struct mqueue *q, void (*fn)(const struct queued *item, void *arg), void *arg);

@@ -123,7 +123,8 @@ struct session {
     uint32_t                 expiry_s;
     uint32_t                 place;        /* in worker.sessions */
     uint32_t                 quiet_packets;    /* received before there was traffic */
-    uint32_t                 shared_count : 28;
+    uint32_t                 shared_count : 27;
+    uint32_t                 has_no_orphans : 1; /* known since its last unsubscription (orphaned_messages.h) */
     uint32_t                 has_suspension : 1; /* suspension.h */
     uint32_t                 awaits_retained : 1; /* retained messages are on their way to one of its subscriptions */
     uint32_t                 reads_streams : 1; /* it has subscriptions to streams (durable/stream/stream_subscription.h) */

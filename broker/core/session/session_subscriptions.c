@@ -269,6 +269,7 @@ enum status session_unsubscribe(struct session *s, const struct topic_filter *f)
     if (UNLIKELY(state != SUBSCRIPTION_ACTIVE) && topic_filter_is_shared(f))
         group_member_return_denied(s);
     st = remove_subscription(s, f);
+    s->has_no_orphans = false;
     if (UNLIKELY(state != SUBSCRIPTION_ACTIVE))
         suspension_unsubscribed(s, f, state);
     return st;

@@ -653,7 +653,7 @@ static bool give_back(struct session *s, struct inflight_slot *slot, uint16_t pa
 
 /* Returns the chosen messages in flight to their groups; `is_chosen` NULL: all. The groups dispatch only after the last one, because
  * newer messages that wait there would overtake the rest. */
-static void give_back_each(struct session *s, bool (*is_chosen)(struct session *s, const struct inflight_slot *slot))
+void group_member_return_chosen(struct session *s, slot_choice_fn *is_chosen, void *arg)
 {
     uint16_t             *ids = inflight_copy_ids(&s->inflight);
     struct shared_group **groups = mem_alloc((s->inflight.count + 1) * sizeof(struct shared_group *));
@@ -663,7 +663,7 @@ static void give_back_each(struct session *s, bool (*is_chosen)(struct session *
         struct inflight_slot *slot = inflight_find(&s->inflight, *id);
         struct shared_group  *g = slot ? slot->group : NULL;
 
-        if (!g || !shared_log(g) || (is_chosen && !is_chosen(s, slot)))
+        if (!g || !shared_log(g) || (is_chosen && !is_chosen(s, slot, arg)))
             continue;
         (void)shared_group_ref(g);
         if (give_back(s, slot, *id))
@@ -679,14 +679,14 @@ static void give_back_each(struct session *s, bool (*is_chosen)(struct session *
     free(ids);
 }
 
-static bool is_denied(struct session *s, const struct inflight_slot *slot)
+static bool is_denied(struct session *s, const struct inflight_slot *slot, UNUSED void *arg)
 {
     return (slot->withheld || slot->resend || !s->connection) && suspension_denies(s, slot->message, slot->group);
 }
 
 void group_member_return_denied(struct session *s)
 {
-    give_back_each(s, is_denied);
+    group_member_return_chosen(s, is_denied, NULL);
 }
 
 /* Only a job that its consumer had alone can be blamed. */
@@ -698,7 +698,7 @@ static void fail_single_job(struct session *s, struct inflight_slot *slot, uint1
     session_unsend(s, packet_id);
 }
 
-static bool is_job(UNUSED struct session *s, const struct inflight_slot *slot)
+static bool is_job(UNUSED struct session *s, const struct inflight_slot *slot, UNUSED void *arg)
 {
     return slot->group->is_queue;
 }
@@ -706,7 +706,7 @@ static bool is_job(UNUSED struct session *s, const struct inflight_slot *slot)
 /* With several nodes its client may come back to any of them. What is QoS 1 does not wait for that. */
 static void give_all_back(struct session *s)
 {
-    give_back_each(s, NULL);
+    group_member_return_chosen(s, NULL, NULL);
     for (struct shared_member *member = s->shared; member; member = member->next) {
         if (shared_log(member->group))
             log_group_member_changed(s->worker, member->group, member);
@@ -722,7 +722,7 @@ void group_member_detached(struct session *s)
     if (s->worker->broker->durable->membership)
         give_all_back(s);
     else
-        give_back_each(s, is_job);
+        group_member_return_chosen(s, is_job, NULL);
     if (s->shared)
         group_progress_commit(s->worker);    /* the node may stop, or others begin where this one ends */
 }
@@ -730,5 +730,5 @@ void group_member_detached(struct session *s)
 void group_member_ended(struct session *s)
 {
     each_given(s, fail_single_job);
-    give_back_each(s, NULL);
+    group_member_return_chosen(s, NULL, NULL);
 }

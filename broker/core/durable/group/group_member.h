@@ -18,6 +18,7 @@
  */
 #include "broker/lib/base/base.h"
 
+struct inflight_slot;
 struct message;
 struct session;
 struct shared_group;
@@ -37,6 +38,9 @@ void group_member_attached(struct session *s);
 void group_member_changed(struct session *s, struct shared_member *member);
 /* Other members get the QoS 1 messages that a suspended membership would have to resend. */
 void group_member_return_denied(struct session *s);
+/* The same for the chosen messages in flight that came from a group in the log. */
+typedef bool slot_choice_fn(struct session *s, const struct inflight_slot *slot, void *arg);
+void         group_member_return_chosen(struct session *s, slot_choice_fn *is_chosen, void *arg);
 /* It has room again. */
 void group_member_has_room(struct session *s);
 /* The client has gone. What it has not acknowledged stays with its session until it is back; but not QoS 1 where there are
