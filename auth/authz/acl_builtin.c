@@ -408,7 +408,7 @@ static enum acl_answer ask(void *state, struct acl_question *q, struct auth_ques
         answer = ask_entry(ACL_FOR_CLIENTID, q->client->client_id, q, why);
         if (answer == ACL_IGNORE && q->client->has_username)
             answer = ask_entry(ACL_FOR_USERNAME, q->client->username, q, why);
-        if (answer == ACL_IGNORE && directory_user_of(q->client).len > 0 && !q->grants)
+        if (answer == ACL_IGNORE && directory_user_of(q->client).len > 0 && !q->listing)
             answer = ask_other_spellings(q, why);
         if (answer == ACL_IGNORE)
             answer = ask_entry(ACL_FOR_ALL, VIEW_NONE, q, why);

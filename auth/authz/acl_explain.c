@@ -3,7 +3,6 @@
 #include "auth/authz/acl_births.h"
 #include "auth/authz/acl_file.h"
 #include "auth/authz/acl_in_force.h"
-#include "auth/dry_run.h"
 #include "auth/provider.h"
 
 enum auth_verdict auth_explain(const struct client_info *client, const struct auth_access *a, struct buffer *out)
@@ -37,20 +36,6 @@ enum auth_verdict auth_explain(const struct client_info *client, const struct au
     else
         buffer_printf(out, "no rule matches: authorization.no_match = %s\n", p->no_match_allows ? "allow" : "deny");
     return acl_no_match_allows(p, client) ? AUTH_ALLOWED : AUTH_DENIED;
-}
-
-void auth_dry_list_grants(const struct client_info *client, struct buffer *out)
-{
-    const struct auth_access any = { .action = AUTH_PUBLISH, .topic = VIEW("any") };
-    struct acl_policy       *p = acl_policy_in_force();
-    struct acl_question      q;
-
-    acl_question_init(&q, client, &any, &p->settings);
-    q.grants = out;
-    for (unsigned i = 0; i < p->step_count; i++) {
-        if (!acl_step_asks_server(&p->steps[i], client))
-            (void)!acl_ask_step(&p->steps[i], &q, NULL, NULL);
-    }
 }
 
 enum status auth_explain_file(const struct conf *conf, const char *path, const struct client_info *client,

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "auth/acl_topic_check.h"
+#include "auth/authz/acl_listing.h"
 #include "auth/client_info.h"
 #include "auth/directory_name.h"
 #include "broker/lib/base/arena_small.h"
@@ -169,7 +170,7 @@ void acl_question_init(struct acl_question *q, const struct client_info *client,
     q->access = access;
     q->settings = settings;
     q->name = VIEW_NONE;
-    q->grants = NULL;
+    q->listing = NULL;
     q->is_for_births = false;
     q->sends_directory_name = false;
     q->hashed = false;
@@ -319,9 +320,9 @@ const struct acl_rule *acl_rules_match(const struct acl_rules *r, struct acl_que
     bool gated = r->count >= GATED_FROM && directory_name_of(q->client).len == 0;
     bool gates_denials = directory_user_of(q->client).len == 0;
 
-    if (UNLIKELY(q->grants != NULL)) {
+    if (UNLIKELY(q->listing != NULL)) {
         for (size_t i = 0; i < r->count; i++)
-            acl_rule_list_grants(&r->rules[i], q);
+            acl_listing_add(q, r, &r->rules[i]);
         return NULL;
     }
     if (gated && !q->hashed)

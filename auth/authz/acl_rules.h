@@ -25,6 +25,7 @@
 #include "broker/lib/base/arena.h"
 #include "broker/lib/base/text/netmask.h"
 
+struct acl_listing;
 struct regex;
 
 /* ---- what a rule says ---- */
@@ -110,7 +111,7 @@ struct acl_question {
     const struct auth_access  *access;
     const struct acl_settings *settings;
     struct view                name; /* auth_denies_by_name(); otherwise it has no `p` */
-    struct buffer             *grants; /* auth_dry_list_grants(): no rule matches; otherwise NULL */
+    struct acl_listing        *listing; /* acl_listing.h: it gets the rules, and none matches; otherwise NULL */
     bool                       is_for_births; /* with `name`: the filter is that of Sparkplug births */
     bool                       sends_directory_name; /* ${username} in a request to a server is directory_name_of() */
     bool                       hashed;                  /* what follows is there: only long lists want it */
@@ -137,8 +138,8 @@ bool acl_who_matches(const struct acl_who *who, const struct client_info *client
 /* Does a rule's topic text apply? For lists that are not compiled (client_acl.h), too. */
 bool acl_topic_matches(const struct acl_question *q, struct view text, bool exact, bool has_template, bool allow);
 
-/* Appends the topics of an allowing rule to q->grants, if the rule is for the client. */
-void acl_rule_list_grants(const struct acl_rule *rule, const struct acl_question *q);
+/* Appends a rule's topic with the client's values. False: a value is missing, or not fit to stand in a topic. */
+bool acl_topic_render(const struct acl_question *q, struct view text, bool allow, struct buffer *out);
 
 /* The first rule that allows everybody every action on # or on any topic, unless an earlier one denies all that; or NULL. */
 const struct acl_rule *acl_rules_find_allow_all(const struct acl_rules *r);

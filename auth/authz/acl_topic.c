@@ -20,8 +20,8 @@ static bool is_unproved(const struct acl_question *q, struct view name)
     return client_info_name_is_unproved(q->client) && view_eq_str(name, "username");
 }
 
-/* False: a value is missing, or not fit to stand in a topic. acl_topic_check() has passed the names. */
-static bool render(const struct acl_question *q, struct view text, bool allow, struct buffer *out)
+/* acl_topic_check() has passed the names. */
+bool acl_topic_render(const struct acl_question *q, struct view text, bool allow, struct buffer *out)
 {
     while (text.len) {
         size_t      at = view_find(text, '$');
@@ -174,22 +174,7 @@ bool acl_topic_matches(const struct acl_question *q, struct view text, bool exac
     if (!has_template || exact)    /* EMQX puts no values into "eq" */
         return compare(q, text, exact, allow);
     buffer_init(&b);
-    hit = render(q, text, allow, &b) && compare(q, buffer_view(&b), false, allow);
+    hit = acl_topic_render(q, text, allow, &b) && compare(q, buffer_view(&b), false, allow);
     buffer_fini(&b);
     return hit;
-}
-
-void acl_rule_list_grants(const struct acl_rule *rule, const struct acl_question *q)
-{
-    if (!rule->allow || !acl_who_matches(rule->who, q->client, false))
-        return;
-    for (const struct acl_topic *t = rule->topics; t; t = t->next) {
-        struct buffer filter = { 0 };
-
-        if (render(q, t->text, true, &filter)) {
-            buffer_append_view(q->grants, buffer_view(&filter));
-            buffer_append(q->grants, "", 1);
-        }
-        buffer_fini(&filter);
-    }
 }

@@ -386,7 +386,7 @@ static const struct ctl_command commands[] = {
       "--client-ca FILE, and the "
       "broker's --cert FILE and --key FILE unless it serves TLS already; --port sets the listener's port",
       1, 29, ctl_admit },
-    { "admitted list",      "",            "List admitted clients with their topics", 0, 0, ctl_admitted_list },
+    { "admitted list",      "",            "List admitted clients with their rights", 0, 0, ctl_admitted_list },
     { "admitted set",       "<name> [--topic <filter>]... [--access all|publish|subscribe] [--password <text> | --new-password]", "Replace a client's topics, access or password", 2, 29, ctl_admitted_set },
     { "admitted remove",    "<name>",      "Remove a client's login and role", 1, 1, ctl_admitted_remove },
     { "authn list",         "",            "List authenticators in chain order",   0, 0, ctl_authn_list },
@@ -397,6 +397,8 @@ static const struct ctl_command commands[] = {
     { "authn delete-unused", "<id>", "Delete the stored users of a built-in database that authentication no longer has", 1, 1, ctl_authn_delete_unused },
     { "authz list",         "",            "List authorization sources in order", 0, 0, ctl_authz_list },
     { "authz status",       "<type>",      "Show a source's allow, deny and no-match counters", 1, 1, ctl_authz_status },
+    { "authz roles",        "",            "List the roles in the order in which they decide", 0, 0, ctl_authz_roles },
+    { "authz move-role",    "<role> <position>", "Move a role: front, rear, before:ROLE or after:ROLE", 2, 2, ctl_authz_move_role },
     { "authz cache-clean", "all|<clientid>", "Clear cached authorization decisions", 1, 2, ctl_authz_forget },
     { "acl explain", "<what> <topic> ...",
       "Show whether a client may publish or subscribe, and which rule decides; describe it with --client, --username, "

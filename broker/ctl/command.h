@@ -212,6 +212,7 @@ ctl_run_fn ctl_admins_list, ctl_admins_add, ctl_admins_password, ctl_admins_dele
 ctl_run_fn ctl_keys_list, ctl_keys_show, ctl_keys_add, ctl_keys_enable, ctl_keys_disable, ctl_keys_delete;
 ctl_run_fn ctl_authn_list, ctl_authn_status, ctl_authn_users, ctl_authn_add_user, ctl_authn_delete_user;
 ctl_run_fn ctl_authn_delete_unused, ctl_authz_list, ctl_authz_status, ctl_authz_forget;
+ctl_run_fn ctl_authz_roles, ctl_authz_move_role;
 ctl_run_fn ctl_retainer_info, ctl_retainer_topics, ctl_retainer_clean;
 ctl_run_fn ctl_gateway_list, ctl_plugins_list, ctl_rules_list, ctl_rules_show, ctl_parts_list;
 ctl_run_fn ctl_action_dead_letters, ctl_orphans_list, ctl_orphans_move, ctl_orphans_purge;

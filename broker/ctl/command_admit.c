@@ -1,4 +1,5 @@
-/* command_admit.c - `ctl admit` lets a client in and shows how to try it; `ctl admitted` lists, changes and removes such clients. */
+/* command_admit.c - `ctl admit` lets a client in and shows how to try it; `ctl admitted` lists, changes and removes such clients.
+ * `ctl authz` lists and moves their roles, and all others. */
 #include <stdlib.h>
 
 #include "broker/ctl/command.h"
@@ -81,7 +82,9 @@ static void print_rights(struct buffer *out, json_t *client)
     size_t      i;
 
     buffer_printf(out, "%s may %s to ", json_text_at(client, "name"),
-                  strcmp(access, "all") == 0 ? "publish and subscribe" : access);
+                  strcmp(access, "all") == 0     ? "publish and subscribe"
+                  : strcmp(access, "mixed") == 0 ? "publish or subscribe"
+                                                 : access);
     json_array_foreach(json_object_get(client, "topics"), i, topic) {
         ctl_print_value(out, topic);
         buffer_printf(out, ", ");
@@ -149,10 +152,40 @@ void ctl_admit(const struct ctl_request *r, struct ctl_reply *reply)
         print_client(r, reply, client, print_next_step);
 }
 
+/* Whether the sentence of print_rights() is the whole truth. */
+static bool has_only_admitted_rights(json_t *client)
+{
+    json_t *rights = json_object_get(client, "rights"), *topics = json_object_get(client, "topics"), *right;
+    bool    is_so = json_array_size(rights) == json_array_size(topics) && json_array_size(rights) > 0;
+    size_t  i;
+
+    json_array_foreach(rights, i, right)
+        is_so &= strcmp(json_text_at(right, "permission"), "allow") == 0 && !json_object_get(right, "only") &&
+                 strcmp(json_text_at(right, "action"), json_text_at(client, "access")) == 0 &&
+                 json_equal(json_object_get(right, "topic"), json_array_get(topics, i));
+    return is_so;
+}
+
 static void print_row(struct buffer *out, json_t *client)
 {
+    json_t *rights = json_object_get(client, "rights"), *right;
+    size_t  i;
+
     buffer_printf(out, "%-12s ", json_text_at(client, "by"));
-    print_rights(out, client);
+    if (has_only_admitted_rights(client)) {
+        print_rights(out, client);
+        return;
+    }
+    buffer_printf(out, "%s %s\n", json_text_at(client, "name"),
+                  json_array_size(rights) > 0 ? "has these rules, of which the first match decides:"
+                                              : "may do nothing.");
+    json_array_foreach(rights, i, right) {
+        buffer_printf(out, "%-12s   %-5s %-9s ", "", json_text_at(right, "permission"), json_text_at(right, "action"));
+        ctl_print_value(out, json_object_get(right, "topic"));
+        buffer_printf(out, "%s%s  (", json_object_get(right, "only") ? ", only " : "", json_text_at(right, "only"));
+        ctl_print_value(out, json_object_get(right, "from"));
+        buffer_printf(out, ")\n");
+    }
 }
 
 void ctl_admitted_list(const struct ctl_request *r, struct ctl_reply *reply)
@@ -184,5 +217,38 @@ void ctl_admitted_remove(const struct ctl_request *r, struct ctl_reply *reply)
 
     if (ctl_rest(r, reply, NULL, "DELETE", NULL, "/admit/%s", name))
         buffer_printf(&reply->text, "ok\n");
+    free(name);
+}
+
+static void print_role(struct buffer *out, json_t *role)
+{
+    ctl_print_value(out, json_object_get(role, "name"));
+    buffer_printf(out, "  ");
+    ctl_print_value(out, json_object_get(role, "match"));
+    buffer_printf(out, "\n");
+}
+
+void ctl_authz_roles(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    json_t *roles;
+
+    if (ctl_rest(r, reply, &roles, "GET", NULL, "/authorization/roles"))
+        ctl_print_rows(r, reply, json_pack("{s:o}", "data", roles), "No roles.", print_role);
+}
+
+static void print_move(struct buffer *out, json_t *answer)
+{
+    buffer_printf(out, "ok\n");
+    print_lines(out, "Warning: ", json_object_get(answer, "warnings"));
+}
+
+void ctl_authz_move_role(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    char   *name = ctl_escaped(r->args[0]);
+    json_t *answer;
+
+    if (ctl_rest(r, reply, &answer, "POST", json_pack("{s:o}", "position", json_text(view_of(r->args[1]))),
+                 "/authorization/roles/%s/move", name))
+        print_client(r, reply, answer, print_move);
     free(name);
 }

@@ -106,6 +106,7 @@ void ctl_conf_load(const struct ctl_request *r, struct ctl_reply *reply)
         return;
     print_lines(&reply->text, "load ", json_object_get(answer, "sections"), " on cluster ok"); /* as EMQX says it */
     buffer_printf(&reply->text, "%s", json_text_at(answer, "notes"));
+    print_lines(&reply->text, "Warning: ", json_object_get(answer, "warnings"), "");
     print_warnings(r, reply, "settings");
     json_decref(answer);
 }
@@ -162,9 +163,12 @@ static void follow_file(const struct ctl_request *r, struct ctl_reply *reply, bo
                                 applies ? "/ctl/settings/apply" : "/ctl/settings/apply?dry_run=true");
     if (plan && r->json) {
         (void)json_object_del(plan, "can_prune");
+        if (json_array_size(json_object_get(plan, "warnings")) == 0)
+            (void)json_object_del(plan, "warnings");
         ctl_print_json(reply, json_incref(plan));
     } else if (plan) {
         print_plan(plan, &reply->text);
+        print_lines(&reply->text, "Warning: ", json_object_get(plan, "warnings"), "");
         if (applies)
             print_warnings(r, reply, "settings");
     }

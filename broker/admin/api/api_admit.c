@@ -10,6 +10,7 @@
 #include "broker/admin/admin.h"
 #include "broker/admin/api/access_check.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/rule_effects.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/auth_data.h"
 #include "broker/lib/base/pem.h"
@@ -22,6 +23,7 @@
 #define DATABASE     "/authentication/" DATABASE_ID
 #define TLS_LISTENER "ssl:default"
 #define OWN_LISTENER "ssl:certificates"
+#define MIXED        "mixed"
 #define BY_FILE                                                                                            \
     "Define listeners.ssl.certificates in each node's file, as docs/secure/certificates.md shows, and admit " \
     "the client without files (with ctl: --by certificate)"
@@ -34,7 +36,7 @@ struct admitted {
     char        role[TEXT_BYTES];
     bool        by_password;
     const char *listener;  /* of a client with a certificate */
-    const char *access;    /* the action of its rules */
+    const char *access;    /* the action of its rules, or MIXED */
     json_t     *topics;    /* owned */
 };
 
@@ -118,7 +120,9 @@ static json_t *describe(const struct admitted *a, const char *password)
 /* `password` NULL: the login is not tried. */
 static json_t *check_access(struct call *c, const struct admitted *a, const char *password)
 {
-    return access_check(c, &(struct intended_access){ a->name, password, a->listener, a->access, a->topics });
+    const char *action = strcmp(a->access, MIXED) == 0 ? "all" : a->access;
+
+    return access_check(c, &(struct intended_access){ a->name, password, a->listener, action, a->topics });
 }
 
 static void add_note(json_t *checked, json_t *text)
@@ -131,7 +135,11 @@ static void reply_admitted(struct call *c, int status, const struct admitted *a,
 {
     json_t     *client = describe(a, password);
     const char *listener = json_text_at(checked, "listener");
+    json_t     *hidden = json_array();
 
+    rule_effects_ask_of_role(c, a->role, hidden);
+    (void)json_array_extend(json_object_get(checked, "warnings"), hidden);
+    json_decref(hidden);
     if (!*listener)
         listener = a->by_password ? "tcp:default" : a->listener;
     (void)json_object_update_new(client, json_pack("{s:o, s:s, s:O, s:O}", "bind", bind_of(c, listener), "listener",
@@ -475,7 +483,10 @@ static bool read_role(const char *key, const json_t *role, struct admitted *a)
         if (!allows)
             continue;
         (void)json_array_append(a->topics, json_object_get(rule, "topic"));
-        a->access = json_array_size(a->topics) == 1 ? json_text_at(rule, "action") : a->access;
+        if (json_array_size(a->topics) == 1)
+            a->access = json_text_at(rule, "action");
+        else if (strcmp(a->access, json_text_at(rule, "action")) != 0)
+            a->access = MIXED;
     }
     return true;
 }
@@ -521,6 +532,12 @@ static bool read_rights(struct call *c, struct admitted *a)
     }
     json_decref(topics);
     a->access = call_string(c, "access", a->access);
+    if (names_rights(c) && strcmp(a->access, MIXED) == 0) {
+        reply_error(c, 400, "BAD_REQUEST",
+                    "The rules of %s have different actions. Give the access too, or edit the role %s", a->name,
+                    a->role);
+        return false;
+    }
     json_array_foreach(a->topics, i, topic) {
         if (names_rights(c) && !topic_filter_valid(json_string_view(topic))) {
             reply_error(c, 400, "BAD_REQUEST", "The topic is not a valid topic filter");
@@ -586,12 +603,18 @@ void api_admitted_list(struct call *c)
     struct admitted a;
 
     json_object_foreach(roles, key, role) {
-        if (read_role(key, role, &a))
-            (void)json_array_append_new(list, describe(&a, NULL));
+        json_t *client = read_role(key, role, &a) ? describe(&a, NULL) : NULL;
+
+        if (client && a.listener)
+            (void)json_object_set_new(client, "listener", json_string(a.listener));
+        if (client)
+            (void)json_array_append_new(list, client);
         json_decref(a.topics);
     }
     json_decref(roles);
-    reply_json(c, 200, list);
+    if (rule_effects_add_rights(c, list))
+        reply_json(c, 200, json_incref(list));
+    json_decref(list);
 }
 
 static void change_admitted(struct call *c, struct admitted *a)

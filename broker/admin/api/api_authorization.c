@@ -11,11 +11,14 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/api/ordered.h"
+#include "broker/admin/api/rule_effects.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/queries/together.h"
 #include "broker/admin/settings/auth_data.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/lib/base/file_io.h"
+#include "broker/lib/expr/json_text.h"
+#include "conf/settings/features/role_order.h"
 #include "conf/settings/hocon/edit.h"
 
 #define SOURCE_TYPES "file built_in_database http mysql postgresql redis mongodb ldap client_info"
@@ -258,12 +261,20 @@ static bool another_node_may_have_other_rules(struct call *c)
     return differ || json_array_size(c->missing_nodes) > 0;
 }
 
+/* Replaces the answer to a request that has saved a source, if a denial of that source is hidden. */
+static void warn_of_hidden_denials(struct call *c)
+{
+    if (c->response->status == 204)
+        rule_effects_reply_saved(c, (struct saved_source){ .type = call_string(c, "type", "") });
+}
+
 void api_authorization_source_change(struct call *c)
 {
     if (another_node_may_have_other_rules(c))
         settings_change(c, change_and_store_rules);
     else
         settings_update(c, api_authorization_source, change);
+    warn_of_hidden_denials(c);
 }
 
 static void remove_one(struct call *c)
@@ -313,7 +324,12 @@ static void arrange(struct call *c)
     json_decref(list);
 }
 
-void api_authorization_sources_add(struct call *c) { settings_change(c, add); }
+void api_authorization_sources_add(struct call *c)
+{
+    settings_change(c, add);
+    warn_of_hidden_denials(c);
+}
+
 void api_authorization_source_move(struct call *c) { settings_change(c, move); }
 void api_authorization_sources_order(struct call *c) { settings_change(c, arrange); }
 
@@ -388,25 +404,140 @@ void api_role(struct call *c)
         reply_error(c, 404, "NOT_FOUND", "There is no role %s.", c->path[0].p);
 }
 
+void api_roles(struct call *c)
+{
+    json_t     *roles = settings_shown(c, (const struct view[]){ VIEW("authorization"), VIEW("roles") }, 2), *role;
+    json_t     *list = json_array();
+    const char *name;
+
+    json_object_foreach(roles, name, role)
+        (void)json_array_append_new(list, json_pack("{s:s, s:O?, s:O?}", "name", name, "match", json_object_get(role, "match"),
+                                                    "rules", json_object_get(role, "rules")));
+    json_decref(roles);
+    reply_json(c, 200, list);
+}
+
+static bool has_role(const struct call *c)
+{
+    return conf_value_get(conf_value_at(c->conf->_tree, "authorization.roles"), c->path[0]) != NULL;
+}
+
+static json_t *role_names(const struct conf *conf)
+{
+    json_t *names = json_array();
+
+    for (size_t i = 0; i < conf->authorization.roles_count; i++)
+        (void)json_array_append_new(names, json_text(view_of(conf->authorization.roles[i].name)));
+    return names;
+}
+
+/* The names of all roles, with that of the request at `position`. NULL after an answer. */
+static json_t *order_with(struct call *c, struct view position)
+{
+    json_t     *names = role_names(c->conf), *list = json_array(), *item;
+    enum status st;
+    size_t      i;
+
+    if (!has_role(c))
+        (void)json_array_append_new(names, json_text(c->path[0]));
+    json_array_foreach(names, i, item)
+        (void)json_array_append_new(list, json_pack("{s:O}", "name", item));
+    st = ordered_move(list, "name", (size_t)ordered_find(list, "name", c->path[0]), position);
+    json_array_foreach(list, i, item)
+        (void)json_array_set(names, i, json_object_get(item, "name"));
+    json_decref(list);
+    if (st == ST_OK)
+        return names;
+    if (st == ST_NOT_FOUND)
+        reply_error(c, 400, "BAD_REQUEST", "position: there is no role %s.", position.p + view_find(position, ':') + 1);
+    else
+        reply_error(c, 400, "BAD_REQUEST", "position: expected front, rear, before:ROLE or after:ROLE");
+    json_decref(names);
+    return NULL;
+}
+
+/* Stores the order, and a new role unless that is NULL, as one change. False after an answer. */
+static bool place_role(struct call *c, struct view position, json_t *role)
+{
+    json_t *names = order_with(c, position), *change, *now;
+    bool    is_placed;
+
+    if (!names)
+        return false;
+    change = json_pack("{s:O}", CONF_ROLE_ORDER, names);
+    if (role)
+        (void)json_object_set_new(change, "roles", json_pack("{s:O}", c->path[0].p, role));
+    is_placed = settings_merge(c, &VIEW("authorization"), 1, change);
+    now = role_names(c->conf);
+    if (is_placed && !json_equal(now, names)) {
+        reply_error(c, 400, "BAD_REQUEST",
+                    "The role is stored, but not at that position: the roles of a fleet's bundle "
+                    "come first, and those of the files keep their order. `ctl authz roles` shows the order.");
+        is_placed = false;
+    }
+    json_decref(now);
+    json_decref(names);
+    return is_placed;
+}
+
+static json_t *warnings_of_role(const struct call *c)
+{
+    json_t *warnings = json_array();
+
+    rule_effects_warn_of_role(c->conf, c->path[0].p, warnings);
+    return warnings;
+}
+
+static void reply_saved_role(struct call *c, const struct view place[static 3])
+{
+    json_t *role = settings_shown(c, place, 3), *warnings = warnings_of_role(c);
+
+    if (json_array_size(warnings) > 0)
+        (void)json_object_set(role, "warnings", warnings);
+    json_decref(warnings);
+    if (role)
+        reply_json(c, 200, role);
+    else
+        api_role(c);
+}
+
 static void change_role(struct call *c)
 {
     const struct view place[] = { VIEW("authorization"), VIEW("roles"), c->path[0] };
-    bool              is_new = c->route->method == HTTP_POST;
-    bool              exists = conf_value_get(conf_value_at(c->conf->_tree, "authorization.roles"), c->path[0]) != NULL;
+    bool              is_new = c->route->method == HTTP_POST, is_saved = false;
+    struct view       position = is_new ? call_query(c, "position") : VIEW_NONE;
+    json_t           *role = json_copy(c->body);
 
-    if (is_new && exists) {
+    (void)json_object_del(role, "warnings"); /* of an answer that is sent back */
+    if (is_new && has_role(c))
         reply_error(c, 409, "ALREADY_EXISTS", "name: the role %s exists already.", c->path[0].p);
-        return;
-    }
-    if ((is_new || exists) && !settings_set(c, place, ARRAY_LEN(place), json_incref(c->body)))
-        return;
-    if (exists && c->route->method == HTTP_DELETE)
-        reply_nothing(c);
-    else
+    else if (!is_new && !has_role(c))
         api_role(c);
+    else if (position.p)
+        is_saved = place_role(c, position, role);
+    else
+        is_saved = settings_set(c, place, ARRAY_LEN(place), json_incref(role));
+    json_decref(role);
+    if (is_saved && c->route->method == HTTP_DELETE)
+        reply_nothing(c);
+    else if (is_saved)
+        reply_saved_role(c, place);
 }
 
 void api_role_change(struct call *c)
 {
     settings_change(c, change_role);
+}
+
+static void move_role(struct call *c)
+{
+    if (!has_role(c))
+        api_role(c);
+    else if (place_role(c, view_of(call_string(c, "position", "")), NULL))
+        reply_json(c, 200, json_pack("{s:o, s:o}", "roles", role_names(c->conf), "warnings", warnings_of_role(c)));
+}
+
+void api_role_move(struct call *c)
+{
+    settings_change(c, move_role);
 }

@@ -6,6 +6,7 @@
 #include "auth/authz/acl_builtin.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/defaults.h"
+#include "broker/admin/api/rule_effects.h"
 #include "broker/admin/routing/page_rows.h"
 #include "broker/admin/settings/auth_data.h"
 #include "broker/core/broker.h"
@@ -293,6 +294,23 @@ static bool are_valid_rules(struct call *c, const json_t *rules, size_t row_numb
     return true;
 }
 
+/* Takes over the list of client IDs or user names. */
+static void reply_rules_saved(struct call *c, enum acl_for whom, json_t *owners)
+{
+    static const char *const kinds[] = { [ACL_FOR_CLIENTID] = "clientid", [ACL_FOR_USERNAME] = "username", [ACL_FOR_ALL] = "all" };
+
+    rule_effects_reply_saved(c, (struct saved_source){ "built_in_database", kinds[whom], owners });
+}
+
+static json_t *owners_of(const json_t *rows, const char *name)
+{
+    json_t *owners = json_array();
+
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        (void)json_array_append(owners, json_object_get(json_array_get(rows, i), name));
+    return owners;
+}
+
 /* [{ username, rules }]: none of them may be there. */
 static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
 {
@@ -316,7 +334,7 @@ static void add_all_rules(struct call *c, enum acl_for whom, const char *name)
     }
     st = acl_builtin_put_many(whom, c->body, name, &stored);
     if (st == ST_OK)
-        reply_nothing(c);
+        reply_rules_saved(c, whom, owners_of(c->body, name));
     else if (st == ST_LIMIT && stored > 0)
         reply_error(c, 400, "BAD_REQUEST", "%s. The first %zu rows are stored", state_memory_explain(st), stored);
     else if (st == ST_LIMIT)
@@ -341,7 +359,7 @@ static void show_rules(struct call *c, enum acl_for whom, const char *name)
 static void change_rules(struct call *c, enum acl_for whom, struct view who)
 {
     if (!has_no_source(c) && put_rules(c, whom, who, json_object_get(c->body, "rules")))
-        reply_nothing(c);
+        reply_rules_saved(c, whom, json_pack("[o]", json_text(who)));
 }
 
 static void remove_rules(struct call *c, enum acl_for whom, struct view who)

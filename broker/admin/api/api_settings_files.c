@@ -6,6 +6,7 @@
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/api_conf.h"
 #include "broker/admin/api/error_code.h"
+#include "broker/admin/api/rule_effects.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/admin/settings/setting_changes.h"
@@ -255,16 +256,28 @@ static json_t *sections_of(struct view text)
     return names;
 }
 
+/* Of the change that has just been made. */
+static json_t *hidden_denials(const struct call *c, const struct conf *before)
+{
+    json_t *warnings = json_array();
+
+    rule_effects_warn_of_change(before, c->broker->conf, warnings);
+    return warnings;
+}
+
 static void load_file(void *call)
 {
     struct call       *c = call;
     struct buffer      text = { 0 }, notes = { 0 };
     struct conf_change change = { .by_root = json_is_true(json_object_get(c->body, "replace")), .is_document = true, .notes = &notes };
+    struct conf       *before = broker_conf(c->broker);
     bool               is_read = read_settings_file(c, &text);
 
     change.text = buffer_view(&text);
     if (is_read && make_change(c, &change))
-        reply_json(c, 200, json_pack("{s:o, s:o}", "sections", sections_of(change.text), "notes", json_text(buffer_view(&notes))));
+        reply_json(c, 200, json_pack("{s:o, s:o, s:o}", "sections", sections_of(change.text), "notes", json_text(buffer_view(&notes)),
+                                     "warnings", hidden_denials(c, before)));
+    conf_unref(before);
     buffer_fini(&notes);
     buffer_fini(&text);
 }
@@ -292,7 +305,8 @@ static void plan_or_apply(struct call *c, struct conf_change wanted, bool applie
         setting_changes(before, after, changes);
         if (pruned.conf)
             setting_changes(after, pruned.conf, unnamed);
-        reply_json(c, 200, json_pack("{s:o, s:o, s:b}", "changes", changes, "not_in_file", unnamed, "can_prune", pruning_st == ST_OK));
+        reply_json(c, 200, json_pack("{s:o, s:o, s:b, s:o}", "changes", changes, "not_in_file", unnamed, "can_prune", pruning_st == ST_OK,
+                                     "warnings", hidden_denials(c, before)));
     }
     settings_preview_fini(&pruned);
     settings_preview_fini(&result);

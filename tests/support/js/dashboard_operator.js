@@ -183,7 +183,8 @@ async function asking() {
   await field('Permission').selectOption('deny')
   await press('Add')
   await row(/plant\/plc\/cmd.*never applies.*role client_plc/).waitFor()
-  assert.match(questions.at(-1), /never applies, because "allow all plant\/plc\/#" of the role client_plc/)
+  assert.match(questions.at(-2), /never applies, because "allow all plant\/plc\/#" of the role client_plc/)
+  assert.match(questions.at(-1), /hidden from plc, which may still publish to plant\/plc\/cmd by role client_plc/)
   await look('role-first')
   await colleague('PUT', `${RULES}/users/plc`, { rules: [rule('deny', 'lab/secret'), rule('allow', 'lab/#')] })
   await visit('access')
@@ -261,6 +262,12 @@ async function ordering() {
   await page.getByLabel('Topic filter').last().fill('more/#')
   await press('Save')
   await text('allow all more/#')
+  const firstRole = async () => (await colleague('GET', '/authorization/roles'))[0].name
+  const [first, second] = (await colleague('GET', '/authorization/roles')).map((role) => role.name)
+
+  await press('Down', row(new RegExp(`^${first} `)))
+  await row(new RegExp(`^${second} .* 1 Down`)).waitFor()
+  assert.equal(await firstRole(), second)
   await look('roles')
   assert.match(await questionOf('Delete', row(/^client_historian/)), /the sources then decide/)
   await press('Delete', row(/^client_historian/))

@@ -35,13 +35,24 @@ function certificateFields(listeners) {
     field("Port", h("input", { name: "port", type: "number", min: 1, max: 65535, placeholder: running.length ? "The TLS port plus 1" : "8883" }))];
 }
 
+const ACTIONS = { all: "publish and subscribe", publish: "publish", subscribe: "subscribe" };
+
+// The first line that matches decides. One that is not from the client's own role says where it is from.
+function rightsOf({ rights, role }) {
+    const line = ({ permission, action, topic, from, only }) => h("div", {},
+        permission === "allow" ? ACCESS[action] : [pill(permission === "deny" ? "denied" : "a server decides", permission === "deny" ? "bad" : "soft"), ` ${ACTIONS[action]}`],
+        " ", h("code", {}, topic), only && `, only ${only}`, from !== `role ${role}` && ` (${from})`);
+
+    return rights.length ? rights.map(line) : "None";
+}
+
 function clientTable(place, clients) {
     const renew = (client) => act(place, async () => {
         if (confirm(`Replace the password of ${client.name}?`)) announce(result(await api("PUT", pathOf(client), { new_password: true })));
     });
 
     return card("Admitted clients", table([
-        ["Client", (c) => c.name], ["Login", (c) => c.by], ["Access", (c) => ACCESS[c.access] ?? c.access], ["Topics", (c) => c.topics.map((topic) => h("div", {}, h("code", {}, topic)))],
+        ["Client", (c) => c.name], ["Login", (c) => c.by], ["Rights", rightsOf],
         ["", (c) => [h("a", { href: `#/roles/${encodeURIComponent(c.role)}` }, "Edit"), " ", c.by === "password" && h("button", { type: "button", onclick: renew(c) }, "New password"), " ",
             button(place, "Remove", () => api("DELETE", pathOf(c)), { kind: "danger",
                 sure: `Remove ${c.name}? ${c.by === "password" ? "It can no longer log in." : "It loses its topics, but can connect until its certificate is revoked."}` })]],

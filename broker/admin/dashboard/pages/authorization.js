@@ -46,8 +46,15 @@ async function explain() {
 const rulesPath = (who, name) => `${BUILT_IN}/${OWNERS[who]}${who === "everybody" ? "" : `/${encodeURIComponent(name)}`}`;
 const readRules = (who, name) => get(rulesPath(who, name)).then(({ rules }) => rules, (error) => { if (error.status !== 404) throw error; });
 
+// The server warns of denials that an earlier allow hides.
+async function saveAndWarn(method, path, body) {
+    const { warnings = [] } = await api(method, path, body);
+
+    if (warnings.length) alert(["Saved, with these warnings:", ...warnings].join("\n\n"));
+}
+
 function writeRules(who, name, rules) {
-    return rules.length === 0 ? api("DELETE", rulesPath(who, name)) : api(who === "everybody" ? "POST" : "PUT", rulesPath(who, name), { rules });
+    return rules.length === 0 ? api("DELETE", rulesPath(who, name)) : saveAndWarn(who === "everybody" ? "POST" : "PUT", rulesPath(who, name), { rules });
 }
 
 const readRoleRules = async (who, name) => rulesOfRoles((await get("/authorization/settings")).roles ?? {}, NAME_KEYS[who], name);
@@ -64,7 +71,7 @@ async function addRule({ who, name, ...rule }) {
     const ofRoles = await readRoleRules(who, name);
 
     if (shadowOf(rules, rules.length - 1, ofRoles) && !confirm(`${shadowWarnings(rules, ofRoles).at(-1)} Add it here all the same?`)) return false;
-    return before ? writeRules(who, name, rules) : api("POST", `${BUILT_IN}/${OWNERS[who]}`, [{ [NAME_KEYS[who]]: name, rules }]);
+    return before ? writeRules(who, name, rules) : saveAndWarn("POST", `${BUILT_IN}/${OWNERS[who]}`, [{ [NAME_KEYS[who]]: name, rules }]);
 }
 
 // The list is read again, so that rules which were added meanwhile stay.
@@ -115,7 +122,7 @@ async function editSource(place, type) {
     const existing = type && await get(`/authorization/sources/${encodeURIComponent(type)}`);
     const formOf = (kind) => schemaForm({
         schema: schemaOfBackend(schema, [kind], SOURCES[kind]?.[1] ?? []), first: SOURCES[kind]?.[1], value: existing || { type: kind, ...presetOf(kind) }, saveText: type ? "Save" : "Create",
-        save: (settings) => type ? api("PUT", `/authorization/sources/${encodeURIComponent(type)}?replace=true`, settings) : api("POST", "/authorization/sources", settings),
+        save: (settings) => type ? saveAndWarn("PUT", `/authorization/sources/${encodeURIComponent(type)}?replace=true`, settings) : saveAndWarn("POST", "/authorization/sources", settings),
         reload: type && (() => get(`/authorization/sources/${encodeURIComponent(type)}`)), warn: ({ rules }) => type === "file" && rules !== existing.rules ? [FILE_STORED] : [],
         configKey: "authorization.sources", done: () => goTo("access"),
     });
@@ -161,22 +168,29 @@ function roleForm(name, role) {
         reload: name && (() => get(rolePath(name))),
         warn: async ({ match, rules }) => [...shadowWarnings(withDefaults(rules)),
             ...name ? [...openingWarnings(withDefaults(role.rules), withDefaults(rules)), ...await consequencesOf("PUT", rolePath(name), { match, rules: withDefaults(rules) })] : []],
-        save: ({ name: newName, ...settings }) => api(name ? "PUT" : "POST", rolePath(name || newName), { ...settings, rules: withDefaults(settings.rules) }),
+        save: ({ name: newName, ...settings }) => saveAndWarn(name ? "PUT" : "POST", rolePath(name || newName), { ...settings, rules: withDefaults(settings.rules) }),
     });
 }
 
 async function roles(place, [name]) {
-    const [{ roles: all = {} }] = await Promise.all([get("/authorization/settings"), loadLocks()]);
+    const [list] = await Promise.all([get("/authorization/roles"), loadLocks()]);
+    const all = new Map(list.map(({ name: key, ...role }) => [key, role]));
+    const keys = [...all.keys()];
+    const move = (key, text, position, where) => button(place, text, () => saveAndWarn("POST", `${rolePath(key)}/move`, { position }), { sure: `Let ${key} decide ${where}?` });
+    const moves = (key, [above, below] = [keys[keys.indexOf(key) - 1], keys[keys.indexOf(key) + 1]]) => [
+        above !== undefined && [move(key, "First", "front", "before all other roles"), " ", move(key, "Up", `before:${above}`, `before ${above}`), " "],
+        below !== undefined && move(key, "Down", `after:${below}`, `after ${below}`)];
     const lines = (texts) => texts.map((text) => h("div", {}, h("code", {}, text)));
 
-    if (name && !Object.hasOwn(all, name)) throw new Error(`There is no role ${name}.`);
-    if (name !== undefined) return place.append(crumbs("roles", "Roles", name || "New role"), roleForm(name, name ? all[name] : { match: { "": "" }, rules: [{}] }));
-    place.append(h("div.bar.middle", {}, h("span.grow", {}, "A role holds the access rules for all devices of one kind."), createLink("roles/", "Create role")), card("", table([
+    if (name && !all.has(name)) throw new Error(`There is no role ${name}.`);
+    if (name !== undefined) return place.append(crumbs("roles", "Roles", name || "New role"), roleForm(name, name ? all.get(name) : { match: { "": "" }, rules: [{}] }));
+    place.append(h("div.bar.middle", {}, h("span.grow", {}, "A role holds the access rules for all devices of one kind. From the top, the first rule that matches decides."), createLink("roles/", "Create role")), card("", table([
         ["Role", ([key]) => h("a", { href: `#/roles/${encodeURIComponent(key)}` }, key)],
         ["Conditions", ([, { match }]) => lines(isObject(match) ? Object.entries(match).map(([key, value]) => `${key} = ${typeof value === "object" ? JSON.stringify(value) : value}`) : [JSON.stringify(match)])],
         ["Rules", ([, { rules }]) => Array.isArray(rules) ? rules.map((rule, i) => [lines([`${ruleText(rule)} ${limitsOf(rule)}`.trim()]), shadowMark(shadowOf(rules, i))]) : lines([rules])],
+        ["Order", ([key]) => [`${keys.indexOf(key) + 1} `, moves(key)]],
         ["", ([key]) => lockWithin(`authorization.roles.${key}`) ? pill("in the file") : destroyButton(place, "Delete", `Delete the role ${key}?`, "DELETE", rolePath(key))],
-    ], Object.entries(all), "There are no roles.")));
+    ], [...all], "There are no roles.")));
     return undefined;
 }
 
