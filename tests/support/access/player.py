@@ -14,9 +14,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from support.access.site import Site
-from support.access.table import (AREAS, BEARER, BRIDGE, DEVICE, GRANTED_DOWN, GRANTED_UP, GUEST, LINK, LOGINS, MOUNTPOINT, NAMES, SENDERS, TENANT,
-                                  USERS, Table, mounted, name_of)
-from support.mqtt.mqtt_raw import PUBACK, PUBLISH, Client, Closed, Silence, ack
+from support.access.table import (AREAS, BEARER, BRIDGE, DEVICE, GRANTED_DOWN, GRANTED_UP, GUEST, LINK, LOCKED, LOGINS, MOUNTPOINT, NAMES, SENDERS,
+                                  TENANT, USERS, Table, mounted, name_of)
+from support.mqtt.mqtt_raw import PUBACK, PUBLISH, Client, Closed, Silence, ack, publish
 from support.nodes.devices import command
 from support.waiting import eventually
 
@@ -25,9 +25,10 @@ WAYS_TO_SUBSCRIBE = ("plain", "rest", "rewritten", "group", "common group", "str
 WAYS_TO_PUBLISH = ("plain", "retained", "rewritten", "will", "delayed", "rest", "link", "bridge")
 WAYS_TO_COMMAND = tuple(way for way in WAYS_TO_PUBLISH if way != "retained")
 WAYS_TO_START_AGAIN = ("restart", "restore", "import")
+WAYS_TO_SAVE = ("role", "section", "apply", "load")
 ALL_WAYS = {"connect", "stranger", "other mountpoint", "first login", "anonymous", "new token", "automatic", "leave", "grant", "withdraw", "writers", *WAYS_TO_START_AGAIN,
             *(f"subscribe {way}" for way in WAYS_TO_SUBSCRIBE), *(f"publish {way}" for way in WAYS_TO_PUBLISH),
-            *(f"command {way}" for way in WAYS_TO_COMMAND)}
+            *(f"command {way}" for way in WAYS_TO_COMMAND), *(f"save {way}" for way in WAYS_TO_SAVE), "wait and pass", "wait and lose"}
 PATIENCE, DELAY = 60, 30    # seconds; the test moves the clock over a delay
 COMMANDS, ANSWERS = f"{DEVICE}/cmd", f"{DEVICE}/cmd_resp"
 
@@ -62,6 +63,9 @@ class Message:
 class Player:
     def __init__(self, seed, authority, plc):
         self.rng = random.Random(seed)
+        self.aside = random.Random(f"aside {seed}")    # for the steps that leave the table as it was
+        self.ways_to_save = itertools.cycle(self.aside.sample(WAYS_TO_SAVE, len(WAYS_TO_SAVE)))
+        self.loses_right = itertools.cycle((True, False, True))
         self.table = Table(self.rng)
         self.earlier_table = None    # still counts while a change takes effect
         automatic = self.rng.choice([None, None, "auto/${clientid}/#", "auto/${username}/#"])
@@ -79,8 +83,10 @@ class Player:
         with self.site:
             try:
                 self.watch()
-                for _ in range(steps):
+                for step in range(1, steps + 1):
                     self.rng.choices(list(weighted), list(weighted.values()))[0]()
+                    if step % 10 == 0:
+                        (self.save_role if step % 20 else self.publish_at_rate)()
                     self.probe()
             except (AssertionError, OSError, Closed, Silence) as fault:
                 raise Violation("\n".join([*self.trace, f"{type(fault).__name__}: {fault}"])) from fault
@@ -257,6 +263,7 @@ class Player:
             for sub in s.subscriptions.values():
                 sub.is_owed &= not s.may_have_ended
         self.watch()
+        self.try_locked_area()
 
     # ---- subscriptions ----
 
@@ -328,6 +335,41 @@ class Player:
         self.table.writers ^= {self.rng.choice([*USERS, LINK, BRIDGE])}
         self.note("writers", sorted(self.table.writers))
         self.site.apply_table([])
+
+    def try_locked_area(self):
+        number, payload = self.new_message(LOCKED, False)
+        with self.login(f"p{number}", self.aside.choice(USERS)) as c:
+            assert c.publish(f"{LOCKED}/x", payload, 1).code >= 0x80, "leak: a role has moved"
+
+    def save_role(self):
+        way = next(self.ways_to_save)
+        for name in self.aside.sample(["key", "lock"], 2):
+            self.note(f"save {way}", name)
+            self.site.save_role_unchanged(way, name)
+            self.try_locked_area()
+
+    def publish_at_rate(self):
+        """The second message of an MQTT 3 client waits for the listener's rate, and may lose its right meanwhile."""
+        rights = [right for right in sorted(self.table.rights) if right[0] in USERS and right[1] == "publish" and right[2] in AREAS]
+        if not rights:
+            return
+        user, _, area = right = self.aside.choice(rights)
+        loses = next(self.loses_right)
+        (_, first), (number, second) = self.new_message(area), self.new_message(area, not loses)
+        self.note("wait and lose" if loses else "wait and pass", f"message {number} in {area} by {user}")
+        with Client(self.site.plant.port("tcp:slow"), 4, timeout=PATIENCE) as c:
+            assert c.connect(f"p{number}", username=user, password="pw", keepalive=0).code == 0
+            c.publish(f"{area}/x", first, 1, packet_id=1)
+            c.send_bytes(publish(f"{area}/x", second, 1, 2))
+            assert c.drain() == []
+            if loses:
+                self.toggle(right)
+            self.site.advance_clock(DELAY + 2)
+            if loses:
+                assert c.expect_close() == [], "leak: a denied message was acknowledged"
+                self.toggle(right)
+            else:
+                self.await_message("witness", self.witness, number)
 
     # ---- messages and commands ----
 

@@ -3,7 +3,7 @@ import json
 import shutil
 from contextlib import ExitStack
 
-from support.access.table import BEARER, DEVICE, GRANTED_DOWN, GRANTED_UP, GUEST, MOUNTPOINT, TENANT, USERS
+from support.access.table import BEARER, DEVICE, GRANTED_DOWN, GRANTED_UP, GUEST, LOCKED, MOUNTPOINT, TENANT, USERS
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.ctl import ok, run
@@ -11,6 +11,8 @@ from support.nodes.federation_peers import accepting, linking
 from support.servers.tokens import AUTHENTICATOR, token
 
 RULED = (*USERS, GUEST)    # a token brings its own rules
+ROLES = {name: {"match": {"username": "*"}, "rules": [{"permission": permission, "action": "all", "topic": f"{LOCKED}/#"}]}
+         for name, permission in (("lock", "deny"), ("key", "allow"))}    # only their order keeps the area shut
 SOURCES = {"file": "{ type = file, path = acl.conf }", "database": "{ type = built_in_database }"}
 PLANT = """profile = secure
 dashboard.default_password = public
@@ -19,6 +21,7 @@ authentication = [{ %(tokens)s }, { mechanism = password_based, backend = built_
 authorization.no_match = deny
 zones.memory.durable_sessions.enable = false
 listeners.tcp.memory { bind = "127.0.0.1:0", zone = memory }
+listeners.tcp.slow { bind = "127.0.0.1:0", messages_rate = "1/30s" }
 listeners.tcp.guest { bind = "127.0.0.1:0", enable_authn = false }
 listeners.tcp.guest_memory { bind = "127.0.0.1:0", enable_authn = false, zone = memory }
 listeners.tcp.tenant { bind = "127.0.0.1:0", mountpoint = "%(mountpoint)s" }
@@ -50,6 +53,7 @@ class Site(ExitStack):
     def __init__(self, authority, plc, table, source, automatic):
         super().__init__()
         self.authority, self.plc, self.table, self.source, self.automatic = authority, plc, table, source, automatic
+        self.has_roles = False
         self.seconds_ahead = 0    # the plant's clock
 
     def __enter__(self):
@@ -86,6 +90,19 @@ class Site(ExitStack):
             rules = [{"permission": "allow", "action": action, "topic": topic} for action, topic in self.table.rules_of(user)]
             assert self.api.put(f"/authorization/sources/built_in_database/rules/users/{user}", {"rules": rules}).status == 204
         assert self.api.get(f"/devices/{DEVICE}").status == 200    # the devices' worker answers after it has the new settings
+
+    def save_role_unchanged(self, way, name):
+        if not self.has_roles:
+            assert [self.api.post(f"/authorization/roles/{key}", role).status for key, role in ROLES.items()] == [200, 200]
+            self.has_roles = True
+        if way == "role":
+            assert self.api.put(f"/authorization/roles/{name}", ROLES[name]).status == 200
+        elif way == "section":    # by a library that sorts keys
+            section = json.loads(json.dumps(self.api.get("/configs/authorization").json, sort_keys=True))
+            assert self.api.put("/configs/authorization", section).status == 200
+        else:
+            (self.plant.folder / "role.conf").write_text(f"authorization.roles.{name} {json.dumps(ROLES[name])}")
+            ok(self.plant, "conf", way, self.plant.folder / "role.conf")
 
     def port(self, user, is_in_memory):
         listener = {TENANT: "tenant", GUEST: "guest"}.get(user)

@@ -8,6 +8,7 @@ TENANT, MOUNTPOINT = "ann@tenant", "tenant/"    # ann, through a listener with a
 SENDERS = (*USERS, TENANT)
 LOGINS = (*NAMES, TENANT)
 AREAS = ("a", "b", "c")                  # the first level of a topic
+LOCKED = "locked"                        # an area that a role denies to all users
 DEVICE = "press"
 LINK, BRIDGE = "link:cloud", "link:hq"
 GRANTED_UP, GRANTED_DOWN = ("a", "b"), ("a", "c", DEVICE)    # what the cloud lets the link carry
