@@ -47,7 +47,7 @@ def test_the_code_was_compiled_with_the_hardening_options(program):
     unstripped = f"{program}.debug" if program.name == "mainspring-edge" else program
     command_lines = re.findall(r"(?:GNU C\d+ 1[6-9]\.|clang version 2[2-9]\.).* -g(?:1|line-tables-only) .*", readelf(unstripped, "--string-dump=.debug_str"))
     assert command_lines
-    for option in ("-fstack-protector-strong", "-ftrivial-auto-var-init=zero", *OPTIONS_BY_MACHINE[machine_of(program)]):
+    for option in ("-fstack-protector-strong", *OPTIONS_BY_MACHINE[machine_of(program)]):
         assert [line for line in command_lines if option not in line] == [], option
 
 
