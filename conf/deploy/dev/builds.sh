@@ -115,6 +115,12 @@ build_last_release() {
     mv "$source/build/release/mainspring" "$program"
 }
 
+# Only 0.7.0 can write the stored forms of the feature levels 10 to 15, whose readers some long tests check.
+build_releases_for_long_tests() {
+    build_last_release
+    LAST_RELEASE=cc445aa4 build_last_release
+}
+
 # build_for_federation [TARGET...]: the static edge file, and the release as the cloud.
 build_for_federation() {
     need "${PACKAGES_BUILD[@]}" "${PACKAGES_TEST[@]}"
@@ -163,7 +169,7 @@ build_for_stages() {
             tsan) build_preset tsan ;;
             long)
                 build_preset dev
-                build_last_release ;;
+                build_releases_for_long_tests ;;
             conformance | csharp) build_preset release mainspring ;;
             release | features)
                 build_preset release mainspring "${tools[@]}" bench_acl kafka_server "${FAULT_LIBRARIES[@]}"

@@ -277,6 +277,7 @@ build_for_python_tests() {
     build_preset "$preset" process_test_programs
     if grep -q build/minimal "${files[@]}"; then build_preset minimal mainspring; fi
     if grep -q support.nodes.releases "${files[@]}" && [[ " $*" = *" tests/long"* ]]; then build_last_release; fi
+    if grep -qE 'old_writer|OLD_WRITER' "${files[@]}"; then build_releases_for_long_tests; fi
 }
 
 # test_paths PATH... [-k NAME] [--repeat N] [--preset NAME]; does not return
