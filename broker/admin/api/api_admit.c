@@ -38,6 +38,8 @@ struct admitted {
     const char *listener;  /* of a client with a certificate */
     const char *access;    /* the action of its rules, or MIXED */
     json_t     *topics;    /* owned */
+    const json_t *rules;   /* of its stored role; NULL if it has none */
+    size_t        allows_at; /* new topics go before this one of them, so that each denial stays above the allows that it was above */
 };
 
 /* Takes over `body`. Returns the status; *answer may be NULL. */
@@ -65,13 +67,28 @@ static bool take_step(struct call *c, const char *method, const char *path, json
     return status < 400;
 }
 
+static bool is_allow(const json_t *rule)
+{
+    return strcmp(json_text_at(rule, "permission"), "allow") == 0;
+}
+
+static void append_denials(json_t *to, const json_t *rules, size_t first, size_t end)
+{
+    for (size_t i = first; i < end; i++) {
+        if (!is_allow(json_array_get(rules, i)))
+            (void)json_array_append(to, json_array_get(rules, i));
+    }
+}
+
 static json_t *settings_with_role(const struct admitted *a)
 {
     json_t *rules = json_array(), *topic;
     size_t  i;
 
+    append_denials(rules, a->rules, 0, a->allows_at);
     json_array_foreach(a->topics, i, topic)
         (void)json_array_append_new(rules, json_pack("{s:s, s:s, s:O}", "permission", "allow", "action", a->access, "topic", topic));
+    append_denials(rules, a->rules, a->allows_at, json_array_size(a->rules));
     return json_pack("{s:{s:{s:{s:o, s:o}}}}", "authorization", "roles", a->role, "match",
                      a->by_password ? json_pack("{s:s}", "username", a->name)
                                     : json_pack("{s:s, s:s}", "cert_common_name", a->name, "listener", a->listener),
@@ -474,12 +491,15 @@ static bool read_role(const char *key, const json_t *role, struct admitted *a)
     if (strcmp(a->role, key) != 0)
         return false;
     a->topics = json_array();
-    json_array_foreach(json_object_get(role, "rules"), i, rule) {
-        bool allows = strcmp(json_text_at(rule, "permission"), "allow") == 0;
+    a->rules = json_object_get(role, "rules");
+    json_array_foreach(a->rules, i, rule) {
+        bool allows = is_allow(rule);
 
         if (!allows && strcmp(json_text_at(rule, "action"), "all") == 0 &&
             strcmp(json_text_at(rule, "topic"), "#") == 0)
             break; /* the rules below it grant nothing */
+        if (allows || json_array_size(a->topics) == 0)
+            a->allows_at = i + 1;
         if (!allows)
             continue;
         (void)json_array_append(a->topics, json_object_get(rule, "topic"));
@@ -532,6 +552,10 @@ static bool read_rights(struct call *c, struct admitted *a)
     }
     json_decref(topics);
     a->access = call_string(c, "access", a->access);
+    if (names_rights(c) && json_is_string(a->rules)) {
+        reply_error(c, 400, "BAD_REQUEST", "The rules of %s are written as in acl.conf. Edit the role %s", a->name, a->role);
+        return false;
+    }
     if (names_rights(c) && strcmp(a->access, MIXED) == 0) {
         reply_error(c, 400, "BAD_REQUEST",
                     "The rules of %s have different actions. Give the access too, or edit the role %s", a->name,

@@ -123,6 +123,21 @@ def test_the_list_of_admitted_clients_has_their_rights_from_all_roles_and_source
         assert "different actions" in refused(b, "admitted", "set", "pub", "--topic", "a")
 
 
+def test_new_topics_for_an_admitted_client_keep_the_denials_of_its_role():
+    secret, rest, everything = rule("deny", "plant/+/secret/#"), rule("deny", "plant/#"), rule("deny", "#")
+    old, new = rule("allow", "plant/line2/#", "publish"), rule("allow", "plant/line1/#", "publish")
+    with Broker(CONF) as b:
+        api = Api(b).login()
+        admit(b)
+        for before, after in (([old, secret, old, rest], [secret, new, rest]), ([secret, everything, old], [secret, new, everything])):
+            assert api.put(f"{ROLES}/client_pub", {"match": {"username": "pub"}, "rules": before}).status == 200
+            ok(b, "admitted", "set", "pub", "--topic", "plant/line1/#", "--access", "publish")
+            assert api.get(f"{ROLES}/client_pub").json["rules"] == after
+            assert may_publish(b, "plant/line1/t") and not may_publish(b)
+        assert api.put(f"{ROLES}/client_pub", {"match": {"username": "pub"}, "rules": '{deny, all, all, ["a"]}.'}).status == 200
+        assert "Edit the role client_pub" in refused(b, "admitted", "set", "pub", "--topic", "a")
+
+
 def test_a_new_client_is_told_of_the_denials_that_its_role_hides():
     source = '{deny, all, subscribe, [{eq, "#"}]}. {deny, all, all, ["plant/+/secret/#"]}. {deny, all}.'
     with Broker(CONF + f"authorization.sources = [{{ type = file, rules = {json.dumps(source)} }}]") as b:
