@@ -131,7 +131,7 @@ static struct acl_who *read_directory_group(struct reading *r, const char *text)
     char           *copy = mem_strdup(text), error[120];
     enum status     st;
 
-    buffer_printf(&pattern, "(?im)^");
+    buffer_printf(&pattern, "(*UTF)(?im)^");
     for (char *rest = copy, *part; (part = strsep(&rest, ",")) != NULL;) {
         append_pattern(&pattern, part + strspn(part, " "));
         buffer_printf(&pattern, rest ? ", *" : "$");

@@ -10,7 +10,8 @@ from support.servers.databases import Ldap
 from support.servers.gate import Gate
 
 GROUPS = {
-    "cn=Operators,dc=test": ("anna", "carl"),
+    "cn=Operators,dc=test": ("anna", "carl", "erik"),
+    "cn=Ölwechsel,dc=test": ("erik",),
     "cn=Guests,dc=test": ("carl",),
     "cn=Operators,uid=bert,dc=test": ("bert",),
     "cn=Former Operators,dc=test": ("bert",),
@@ -38,7 +39,7 @@ def directory():
         return "\n".join([f"dn: uid={name},dc=test", "objectClass: inetOrgPerson", f"uid: {name}", f"cn: {name}", f"sn: {name}",
                           "userPassword: pw", *(f"memberOf: {group}" for group, members in GROUPS.items() if name in members)])
 
-    with Directory([person(name) for name in ("anna", "bert", "carl", "dora")]) as server:
+    with Directory([person(name) for name in ("anna", "bert", "carl", "dora", "erik")]) as server:
         yield server
 
 
@@ -48,7 +49,7 @@ def settings(directory, server, timeout="1m"):
             query_timeout = {timeout} }}]
         mqtt.idle_timeout = 10m
         authorization {{ sources = [], no_match = deny, roles {{
-            guests {{ match.group = "cn=guest*,dc=test", rules = [{{ permission = deny, action = publish, topic = "line/stop" }}] }}
+            guests {{ match.group = ["cn=guest*,dc=test", "cn=ölwechsel,dc=test"], rules = [{{ permission = deny, action = publish, topic = "line/stop" }}] }}
             operators {{ match.group = "CN=operators, DC=test", rules = [{{ permission = allow, action = publish, topic = "line/#" }}] }}
             others {{ match.group = ["*", Operators], rules = [{{ permission = allow, action = publish, topic = "#" }}] }} }} }}
     """
@@ -62,8 +63,8 @@ def may_publish(b, name, topic):
 
 def test_a_role_matches_a_group_by_its_whole_name(directory):
     with Broker(settings(directory, f'server = "127.0.0.1:{directory.port}"')) as b:
-        allowed = {name: [topic for topic in ("line/start", "line/stop") if may_publish(b, name, topic)] for name in ("anna", "bert", "carl", "dora")}
-    assert allowed == {"anna": ["line/start", "line/stop"], "bert": [], "carl": ["line/start"], "dora": []}
+        allowed = {name: [topic for topic in ("line/start", "line/stop") if may_publish(b, name, topic)] for name in ("anna", "bert", "carl", "dora", "erik")}
+    assert allowed == {"anna": ["line/start", "line/stop"], "bert": [], "carl": ["line/start"], "dora": [], "erik": ["line/start"]}
 
 
 @pytest.mark.parametrize("form", ['server = "{}, {}, {}"', 'servers = ["{}", "{}", "{}"]'])
