@@ -365,8 +365,9 @@ static void explain_refusal(struct opcua_connection *c, UA_StatusCode status, co
 static bool open_session(struct opcua_connection *c, const struct opcua_identity *id,
                          const UA_EndpointDescription *endpoint, const UA_UserTokenPolicy *login)
 {
-    UA_ClientConfig config;
-    UA_StatusCode   status;
+    UA_EndpointDescription without_chain = *endpoint;
+    UA_ClientConfig        config;
+    UA_StatusCode          status;
 
     if (!create_client(c, &config,
                        opcua_configure_discovery(&config, c->settings) &&
@@ -389,7 +390,11 @@ static bool open_session(struct opcua_connection *c, const struct opcua_identity
         explain_refusal(c, status, id);
     }
     opcua_disconnect(c, false);
-    return false;
+    /* A server may send its chain in the endpoint and only its own certificate for the session. The library compares the two. */
+    without_chain.serverCertificate.length = opcua_certificate_leaf(view_of_ua(endpoint->serverCertificate)).len;
+    return status == UA_STATUSCODE_BADCERTIFICATEINVALID &&
+           without_chain.serverCertificate.length < endpoint->serverCertificate.length &&
+           open_session(c, id, &without_chain, login);
 }
 
 static void report_server_certificate(struct opcua_connection *c, struct view chain)

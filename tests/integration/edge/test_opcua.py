@@ -110,6 +110,15 @@ def test_each_policy_gives_a_subscription(plc, read, policy, mode, seen):
     assert [(session["policy"], session["mode"]) for session in sessions_of(plc, device)] == [(policy, seen)]
 
 
+def test_a_server_may_send_its_chain_only_in_the_endpoint(plc, read):
+    plc.add("Security.Leaf", "Int32", 7)
+    plc.sendChainForSessions(False)
+    try:
+        assert read({"v": "Security.Leaf"}).until("v")["value"] == 7
+    finally:
+        plc.sendChainForSessions(True)
+
+
 def test_an_untrusted_server_gets_no_session(station, plc, tmp_path):
     other, _ = make_certificate(tmp_path, "other", "urn:other")
     before = requests(plc, "CreateSession")

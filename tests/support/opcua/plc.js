@@ -352,6 +352,10 @@ class Plc {
         return this.sessions()[0]?.channel?.securityTokenCount ?? 0;
     }
 
+    sendChainForSessions(sends) {
+        this.server.sendCertificateChainInCreateSession = sends;
+    }
+
     trustClients(all) {
         if (all)
             delete this.server.serverCertificateManager.checkCertificate;
@@ -383,7 +387,7 @@ exports.start = async ({ folder, port, certificate, key, users }) => {
         securityPolicies: ['None', 'Basic256Sha256', 'Aes128_Sha256_RsaOaep', 'Aes256_Sha256_RsaPss', 'Basic256'].map(name => ua.SecurityPolicy[name]),
         userManager: { isValidUser: (name, password) => users[name] === password },
         maxConnectionsPerEndpoint: 100,
-        sendCertificateChainInCreateSession: true,    // open62541 wants the same bytes there as in the endpoint
+        sendCertificateChainInCreateSession: true,
         serverCapabilities: { minSupportedSampleRate: 0, maxSessions: 64, maxSubscriptionsPerSession: 20, maxMonitoredItemsPerSubscription: 1000,
             operationLimits: { maxMonitoredItemsPerCall: 1000, maxNodesPerRead: 1000, maxNodesPerBrowse: 1000 } },
     });
