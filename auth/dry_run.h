@@ -42,7 +42,7 @@ struct auth_saved_rules {
 struct auth_hidden_denial {
     struct view        denial, allow; /* as written; the allow begins with its place */
     const char        *denial_step, *allow_step;
-    bool               is_same_list;
+    bool               is_same_list, denies_every_topic;
     struct auth_access access; /* a request that the denial matches, and that is allowed */
 };
 typedef void auth_hidden_denial_fn(void *arg, const struct auth_hidden_denial *hidden);

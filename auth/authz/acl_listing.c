@@ -262,6 +262,7 @@ static void tell_if_hidden(const struct client_info *client, const struct acl_en
                                          .denial_step = denial->step,
                                          .allow_step = allow->step,
                                          .is_same_list = strcmp(allow->list, denial->list) == 0,
+                                         .denies_every_topic = view_eq_str(denial->filter, "#"),
                                          .access = { .qos = (uint8_t)__builtin_ctz(allow->qos & denial->qos),
                                                      .retain = !(allow->retain & denial->retain & ACL_RETAIN_NO) } };
 

@@ -658,6 +658,7 @@ static struct conf_value *merge_request(struct put *p, const struct conf_value *
                                        .stored = p->stored,
                                        .given = role_order_of(arena, sent),
                                        .is_import = p->change->is_import,
+                                       .keeps_places = !p->change->by_entry,
                                        .may_store_list = !p->file->omits };
 
     if (order.given && !is_move && !has_ordered_keys(p->change))

@@ -8,9 +8,11 @@
 #include "auth/dry_run.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/role_origin.h"
 #include "broker/core/broker.h"
 #include "broker/inspect/explain.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/hocon/edit.h"
 
@@ -33,22 +35,29 @@ struct logins {
     size_t        count;
 };
 
-/* It borrows from its arguments. `client_id` NULL: the name. */
-static struct client_info *describe_client(struct conf *conf, const struct login *login, const char *client_id)
+/* It borrows from its arguments. NULL: there can be no such client. */
+static struct client_info *describe_client(struct conf *conf, const struct login *login,
+                                           const struct role_origin *origin)
 {
-    const char         *words[] = { login->by_certificate ? "--cn" : "--username",
-                                    login->name,
-                                    "--client",
-                                    client_id ? client_id : login->name,
-                                    "--ip",
-                                    OTHER_HOST,
-                                    "--listener",
-                                    login->listener };
-    struct client_info *client = explain_client(conf, words, ARRAY_LEN(words) - (login->listener ? 0 : 2));
+    const char *const options[][2] = {
+        { login->by_certificate ? "--cn" : "--username", login->name },
+        { "--client", origin->client_id ? origin->client_id : login->name },
+        { "--ip", origin->network ? origin->address : OTHER_HOST },
+        { "--listener", origin->listener ? origin->listener : login->listener },
+        { "--zone", origin->zone },
+    };
+    const char         *words[2 * ARRAY_LEN(options)];
+    size_t              count = 0;
+    struct client_info *client;
     bool                is_superuser = false;
 
-    assert(client);
-    if (!login->by_certificate &&
+    for (size_t i = 0; i < ARRAY_LEN(options); i++) {
+        words[count] = options[i][0];
+        words[count + 1] = options[i][1];
+        count += options[i][1] ? 2 : 0;
+    }
+    client = explain_client(conf, words, count);
+    if (client && !login->by_certificate &&
         auth_user_get("mqtt:global", DATABASE_ID, view_of(login->name), &is_superuser) == ST_OK)
         client->superuser = is_superuser;
     return client;
@@ -108,7 +117,7 @@ static void logins_fini(struct logins *all)
 struct search {
     struct conf        *conf;
     const struct login *login;
-    const char         *client_id; /* may be NULL */
+    struct role_origin  origin;
     json_t             *warnings;
 };
 
@@ -116,6 +125,18 @@ struct search {
 static const char *role_of(const char *step)
 {
     return view_starts_with(view_of(step), VIEW("role ")) ? step + strlen("role ") : nullptr;
+}
+
+/* A role that denies everybody everything ends the list on purpose. */
+static bool is_closing_denial(const struct conf *conf, const struct auth_hidden_denial *h)
+{
+    const char *name = role_of(h->denial_step);
+
+    for (size_t i = 0; name && h->denies_every_topic && i < conf->authorization.roles_count; i++) {
+        if (strcmp(conf->authorization.roles[i].name, name) == 0)
+            return role_is_for_everybody(&conf->authorization.roles[i]);
+    }
+    return false;
 }
 
 static void append_remedy(struct buffer *out, const struct auth_hidden_denial *h)
@@ -141,10 +162,14 @@ static void add_warning(void *arg, const struct auth_hidden_denial *h)
     struct buffer        text = {};
     bool                 is_new = json_array_size(s->warnings) < WARNINGS_MAX;
 
-    buffer_printf(&text, "The denial %.*s of %s is hidden from %s%s%s, which may still %s to %.*s by %.*s. ",
-                  VIEW_ARG(h->denial), h->denial_step, s->login->name, s->client_id ? " with the client ID " : "",
-                  s->client_id ? s->client_id : "", h->access.action == AUTH_PUBLISH ? "publish" : "subscribe",
-                  VIEW_ARG(h->access.topic), VIEW_ARG(h->allow));
+    if (is_closing_denial(s->conf, h))
+        return;
+    buffer_printf(&text, "The denial %.*s of %s is hidden from %s", VIEW_ARG(h->denial), h->denial_step,
+                  s->login->name);
+    role_origin_describe(&s->origin, &text);
+    buffer_printf(&text, ", which may still %s to %.*s by %.*s. ",
+                  h->access.action == AUTH_PUBLISH ? "publish" : "subscribe", VIEW_ARG(h->access.topic),
+                  VIEW_ARG(h->allow));
     append_remedy(&text, h);
     for (size_t i = 0; i < json_array_size(s->warnings); i++)
         is_new &= !view_eq(json_string_view(json_array_get(s->warnings, i)), buffer_view(&text));
@@ -156,8 +181,10 @@ static void add_warning(void *arg, const struct auth_hidden_denial *h)
 static void try_logins(struct search s, const struct logins *all, const struct auth_saved_rules *saved)
 {
     for (size_t i = 0; i < all->count && json_array_size(s.warnings) < WARNINGS_MAX; i++) {
-        struct client_info *client = describe_client(s.conf, &all->items[i], s.client_id);
+        struct client_info *client = describe_client(s.conf, &all->items[i], &s.origin);
 
+        if (!client)
+            continue;
         s.login = &all->items[i];
         auth_dry_find_hidden_denials(client, saved, add_warning, &s);
         client_info_free(client);
@@ -172,11 +199,13 @@ static size_t most_searches(const struct logins *all)
 
 static void try_role(struct conf *conf, const struct conf_role *role, const struct logins *all, json_t *warnings)
 {
-    struct buffer step = {};
+    struct buffer       step = {};
+    struct role_origins origins = role_origins_of(role);
 
     buffer_printf(&step, "role %s%c", role->name, '\0');
-    try_logins((struct search){ .conf = conf, .client_id = literal_condition(role, "clientid"), .warnings = warnings }, all,
-               &(struct auth_saved_rules){ .step = buffer_view(&step).p, .with_allows = true });
+    for (size_t i = 0; i < origins.count; i++)
+        try_logins((struct search){ .conf = conf, .origin = origins.items[i], .warnings = warnings }, all,
+                   &(struct auth_saved_rules){ .step = buffer_view(&step).p, .with_allows = true });
     buffer_fini(&step);
 }
 
@@ -243,13 +272,13 @@ static void try_source(void *arg)
     for (size_t i = 0; i < json_array_size(r->saved.owners); i++) {
         const json_t *owner = json_array_get(r->saved.owners, i);
 
-        s.client_id = view_eq_str(kind, "clientid") ? json_string_value(owner) : nullptr;
-        if (!s.client_id)
+        s.origin.client_id = view_eq_str(kind, "clientid") ? json_string_value(owner) : nullptr;
+        if (!s.origin.client_id)
             add_user(&all, json_string_view(owner), false);
         else if (i < most_searches(&all))
             try_logins(s, &all, &saved);
     }
-    if (!s.client_id)
+    if (!s.origin.client_id)
         try_logins(s, &all, &saved);
     logins_fini(&all);
 }
@@ -288,20 +317,90 @@ static void add_right(void *rights, const struct auth_right *r)
                                                   r->only.len ? json_text(r->only) : nullptr));
 }
 
+static json_t *rights_of(struct conf *conf, const struct login *login, const struct role_origin *origin)
+{
+    struct client_info *client = describe_client(conf, login, origin);
+    json_t             *rights = json_array();
+
+    if (client) {
+        auth_dry_list_rights(client, add_right, rights);
+        client_info_free(client);
+    }
+    return rights;
+}
+
+/* The size of the list if it lacks the right. */
+static size_t position_of_right(const json_t *rights, const json_t *right)
+{
+    size_t i = 0;
+
+    while (i < json_array_size(rights) && !json_equal(json_array_get(rights, i), right))
+        i++;
+    return i;
+}
+
+/* Inserts the rights that the role gives only from this origin, each before the rules that it decides before. */
+static void insert_conditional_rights(json_t *rights, json_t *there, const struct conf_role *role,
+                                      const struct role_origin *origin)
+{
+    size_t at = json_array_size(rights);
+
+    for (size_t i = json_array_size(there); i-- > 0;) {
+        json_t       *right = json_array_get(there, i);
+        const char   *from = role_of(json_text_at(right, "from"));
+        size_t        known = position_of_right(rights, right);
+        struct buffer only = {};
+
+        if (known < json_array_size(rights)) {
+            at = known;
+        } else if (from && strcmp(from, role->name) == 0) {
+            buffer_printf(&only, "%s", json_text_at(right, "only"));
+            role_origin_describe(origin, &only);
+            (void)json_object_set_new(right, "only", json_text(text_trim(buffer_view(&only))));
+            (void)json_array_insert(rights, at, right);
+            buffer_fini(&only);
+        }
+    }
+}
+
+static bool is_for_another_login(const struct conf_role *role, const struct login *login)
+{
+    const char *name = literal_condition(role, login->by_certificate ? "cert_common_name" : "username");
+
+    return name ? strcmp(name, login->name) != 0
+                : !login->by_certificate && literal_condition(role, "cert_common_name");
+}
+
+static json_t *all_rights_of(struct conf *conf, const struct login *login)
+{
+    json_t *rights = rights_of(conf, login, &(struct role_origin){});
+
+    for (const struct conf_role *role = conf->authorization.roles;
+         role < conf->authorization.roles + conf->authorization.roles_count; role++) {
+        struct role_origins origins =
+            is_for_another_login(role, login) ? (struct role_origins){} : role_origins_of(role);
+
+        for (size_t i = 0; i < origins.count; i++) {
+            json_t *there = role_origin_is_any(&origins.items[i]) ? nullptr : rights_of(conf, login, &origins.items[i]);
+
+            insert_conditional_rights(rights, there, role, &origins.items[i]);
+            json_decref(there);
+        }
+    }
+    return rights;
+}
+
 static void add_rights(void *arg)
 {
     const struct request *r = arg;
 
     for (size_t i = 0; i < json_array_size(r->result); i++) {
-        json_t             *row = json_array_get(r->result, i), *rights = json_array();
-        struct login        login = { mem_strdup(json_text_at(row, "name")),
-                                      json_string_value(json_object_get(row, "listener")),
-                                      strcmp(json_text_at(row, "by"), "certificate") == 0 };
-        struct client_info *client = describe_client(r->broker->conf, &login, nullptr);
+        json_t      *row = json_array_get(r->result, i);
+        struct login login = { mem_strdup(json_text_at(row, "name")),
+                               json_string_value(json_object_get(row, "listener")),
+                               strcmp(json_text_at(row, "by"), "certificate") == 0 };
 
-        auth_dry_list_rights(client, add_right, rights);
-        (void)json_object_set_new(row, "rights", rights);
-        client_info_free(client);
+        (void)json_object_set_new(row, "rights", all_rights_of(r->broker->conf, &login));
         free(login.name);
     }
 }

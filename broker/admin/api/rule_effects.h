@@ -3,7 +3,7 @@
  * rule_effects.h - what the access rules in force mean for known logins: their rights, and denials that do not reach them.
  *
  * Known are the user names and common names that roles spell out, and the built-in and static users. Each is judged as a client of
- * another host, with its name as its client ID. No server is asked.
+ * another host, with its name as its client ID, and from each origin that a role names (role_origin.h). No server is asked.
  *
  * Threads    as each function says.
  */

@@ -191,6 +191,9 @@ struct conf_value *import_merge_settings(const struct import_merge *m, struct co
     assert(conf_is_object(imported));
     imported = role_order_put(m->arena, imported, NULL);
     chosen = merge_members(m, &(struct place){ "", imported, stored, conf_without(m->arena, m->plan->conf->_tree, ""), false });
-    note_other_role_order(m, role_order);
-    return conf_value_at(chosen, "authorization.roles") ? role_order_put(m->arena, chosen, role_order) : chosen;
+    if (!m->plan->request->overwrite)
+        note_other_role_order(m, role_order);
+    return m->plan->request->overwrite || conf_value_at(chosen, "authorization.roles")
+               ? role_order_put(m->arena, chosen, role_order)
+               : chosen;
 }

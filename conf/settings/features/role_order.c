@@ -196,7 +196,8 @@ static struct conf_value *wanted_order(struct conf_arena *a, const struct role_o
     }
     append_new_names(a, names, all, present);
     if (change->given && change->is_import)
-        follow_given_order(names, complete_imported_order(a, files, change->given), present);
+        follow_given_order(names, complete_imported_order(a, files, change->given),
+                           change->keeps_places ? present : nullptr);
     else if (change->given)
         follow_given_order(names, change->given, nullptr);
     return names;

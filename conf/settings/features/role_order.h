@@ -30,7 +30,8 @@ struct role_order_change {
     const struct conf_source *source;
     const struct conf_value  *stored;        /* cluster.hocon before the change */
     struct conf_value        *given;         /* names that are to be in this order; or NULL */
-    bool                      is_import;     /* `given` places only new roles */
+    bool                      is_import;     /* `given` is that of an export */
+    bool                      keeps_places;  /* `given` places only new roles */
     bool                      may_store_list; /* every node can read it */
 };
 

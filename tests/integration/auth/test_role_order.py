@@ -60,6 +60,9 @@ def test_the_order_survives_saves_a_restart_a_restore_and_an_import(tmp_path):
         assert api.delete(f"{ROLES}/no_secret").status == 204
         ok(b, "data", "import", "--overwrite", tmp_path / "export.tar.gz")
         assert holds(b)
+        ok(b, "authz", "move-role", "no_secret", "rear")
+        ok(b, "data", "import", "--overwrite", tmp_path / "export.tar.gz")
+        assert holds(b)
         b.stop()
         shutil.rmtree(b.data_dir)
         b.data_dir.mkdir()
@@ -121,6 +124,30 @@ def test_the_list_of_admitted_clients_has_their_rights_from_all_roles_and_source
             ("allow", "all", "news", "built_in_database", "QoS 1")]
         assert re.search(r"deny +all +plant/\+/secret/#  \(role no_secret\)", ok(b, "admitted", "list"))
         assert "different actions" in refused(b, "admitted", "set", "pub", "--topic", "a")
+
+
+def test_a_role_for_a_network_or_listener_is_in_the_warnings_and_the_rights():
+    office = {"match": {"ipaddr": ["10.0.0.0/8", "fd00::/8"]}, "rules": [rule("deny", "plant/+/cmd", "publish")]}
+    with Broker(CONF + 'authorization.sources = [], listeners.tcp.line.bind = "127.0.0.1:0"') as b:
+        api = Api(b).login()
+        admit(b)
+        assert [re.search("hidden from (.*?),", text)[1] for text in api.post(f"{ROLES}/office", office).json["warnings"]] == [
+            "pub from 10.0.0.0/8", "pub from fd00::/8"]
+        assert api.put(f"{ROLES}/office", {**office, "match": {"ipaddr": "10.0.0.0/8"}}).status == 200
+        ok(b, "authz", "move-role", "office", "front")
+        for name in ("line", "absent"):
+            assert api.post(f"{ROLES}/{name}", {"match": {"listener": f"tcp:{name}"}, "rules": [rule("allow", name)]}).status == 200
+        assert [(right["permission"], right["topic"], right.get("only")) for right in api.get("/admit").json[0]["rights"]][:3] == [
+            ("deny", "plant/+/cmd", "from 10.0.0.0/8"), ("allow", "plant/line1/#", None), ("allow", "line", "on the listener tcp:line")]
+
+
+def test_only_a_role_that_denies_everybody_everything_may_follow_an_allow_without_a_warning():
+    with Broker(CONF) as b:
+        api = Api(b).login()
+        admit(b)
+        assert "warnings" not in api.post(f"{ROLES}/closing", {"match": {"username": "*"}, "rules": "{deny, all}."}).json
+        assert "warnings" not in api.put(f"{ROLES}/client_pub", api.get(f"{ROLES}/client_pub").json).json
+        assert "hidden from pub" in api.put(f"{ROLES}/closing", {"match": {"username": "p*"}, "rules": "{deny, all}."}).json["warnings"][0]
 
 
 def test_new_topics_for_an_admitted_client_keep_the_denials_of_its_role():
