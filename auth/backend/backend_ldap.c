@@ -378,7 +378,9 @@ static int search_once(const struct backend *b, struct connection *c, const char
 /* A server may close a connection that has been idle, which is no failure of that server. */
 static bool has_server_failed(const struct connection *c, int result)
 {
-    return ldap_is_out_of_service(result) && !(result == LDAP_SERVER_DOWN && c->has_answered);
+    bool refuses = result == LDAP_UNWILLING_TO_PERFORM || result == LDAP_OPERATIONS_ERROR || result == LDAP_OTHER;
+
+    return (refuses || ldap_is_out_of_service(result)) && !(result == LDAP_SERVER_DOWN && c->has_answered);
 }
 
 /* If the server fails and there is another, the search is repeated there, with a timeout of its own. */

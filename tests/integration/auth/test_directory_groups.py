@@ -94,6 +94,15 @@ def test_the_next_server_is_used_when_one_binds_but_does_not_search(directory, i
             assert first.stalled == 1
 
 
+class RefusingDirectory(Ldap):
+    overlays = "restrict search\n"
+
+
+def test_the_next_server_is_used_when_one_refuses_to_search(directory):
+    with RefusingDirectory([]) as first, Broker(settings(directory, f'server = "127.0.0.1:{first.port}, 127.0.0.1:{directory.port}"')) as b:
+        assert may_publish(b, "anna", "line/start")
+
+
 def group(name, *members):
     return "\n".join([f"dn: cn={name},dc=test", "objectClass: groupOfNames", f"cn: {name}", *(f"member: {m},dc=test" for m in members)])
 
