@@ -24,6 +24,7 @@
 #include "broker/lib/expr/json_text.h"
 
 #define REFUSED_ALARM "publishers_refused"
+#define REMEDY        ". Allow the topic or raise the limit, or correct the client; `ctl refusals` lists each refusal"
 
 constexpr unsigned CLOSES_IN_A_ROW = 3;
 constexpr uint64_t REPORTED_MS = 5 * 60 * 1000;
@@ -182,7 +183,7 @@ static json_t *describe_publishers(const struct refused_publishers *t, struct bu
     }
     if (reported > NAMED_MAX)
         buffer_printf(message, "; and %s%zu more", t->count == PUBLISHERS_MAX ? "at least " : "", reported - NAMED_MAX);
-    buffer_append(message, "", 1);
+    buffer_append(message, REMEDY, sizeof(REMEDY));
     if (reported > 0)
         return json_pack("{s:o, s:I}", "clients", listed, "count", (json_int_t)reported);
     json_decref(listed);

@@ -106,7 +106,7 @@ def test_one_alarm_names_the_clients_that_are_closed_three_times_in_a_row_and_en
         alarm = refused_publishers(b, naming="invalid")
         assert {row["clientid"]: (row["topic"], row["reason"]) for row in alarm["details"]["clients"]} == {
             name: case[2:] for name, case in REFUSED.items()}
-        assert "client denied (from 127.0.0.1) to forbidden/t: not_authorized" in alarm["message"] and "and 4 more" in alarm["message"]
+        assert "client denied (from 127.0.0.1) to forbidden/t: not_authorized" in alarm["message"] and "and 4 more. Allow the topic" in alarm["message"]
         assert "ctl admitted set" in alarm["remedy"] and "forbidden/t" in ok(b, "alarms", "list")
         b.advance_clock(301)
         b.hurry_until(lambda: not refused_publishers(b))
