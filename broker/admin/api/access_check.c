@@ -435,7 +435,11 @@ json_t *access_check(struct call *c, const struct intended_access *intended)
 json_t *access_check_open_listeners(struct call *c)
 {
     const struct intended_access anybody = { .name = "anybody" };
-    struct check k = { .call = c, .conf = broker_conf(c->broker), .intended = &anybody, .findings = json_object() };
+    struct check                 k = { .call = c,
+                                       .conf = broker_conf(c->broker),
+                                       .intended = &anybody,
+                                       .findings = json_object(),
+                                       .is_through_loopback = true }; /* a gateway may admit only its own machine */
     json_t      *listeners = read_route(c, "/listeners"), *open = json_object(), *row;
     size_t       i;
 

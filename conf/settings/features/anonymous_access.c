@@ -146,9 +146,10 @@ void conf_limit_anonymous_access(struct conf *c, bool is_nanomq, struct conf_are
     conf_report_add(r, CONF_INVALID, conf_value_at(c->_tree, "edge.allow_anonymous")->file, 0,
                     is_nanomq ? "auth.allow_anonymous" : "edge.allow_anonymous",
                     "%s. A gateway with %s refuses them otherwise. If none is needed, set passwords "
-                    "(`ctl admit`), or bind the listeners to 127.0.0.1",
+                    "(%s), or bind the listeners to 127.0.0.1",
                     is_nanomq ? CONF_ALLOW_ANONYMOUS_ADVICE
                               : "to admit anonymous clients of other hosts, write `edge.allow_anonymous = true`",
                     has_link_or_devices(c) ? "a link or devices"
-                                           : "a password or certificate in a bridge, connector or webhook");
+                                           : "a password or certificate in a bridge, connector or webhook",
+                    is_nanomq ? "`auth.password`" : "`ctl admit`");
 }

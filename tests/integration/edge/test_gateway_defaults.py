@@ -115,6 +115,12 @@ def test_a_gateway_ends_a_removed_user_and_audits_the_command():
         eventually(lambda: "reload" in (edge.data_dir / "log/audit.log").read_text())
 
 
+def test_admit_says_that_it_ends_the_anonymous_access_of_the_gateway_s_own_machine():
+    with Edge(PUBLIC + BRIDGE % "username = basel, password = pw") as edge:
+        assert code(edge) == 0
+        assert "ends anonymous access on tcp:default" in ok(edge, "admit", "plc7") and code(edge) != 0
+
+
 def test_join_does_not_lock_out_a_running_plant_and_a_bundle_does_not_open_it():
     with Fleet() as fleet, Edge(PUBLIC) as edge:
         token = fleet.invite("basel")
