@@ -13,6 +13,7 @@
 #include "broker/admin/api/rule_effects.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/admin/settings/auth_data.h"
+#include "broker/core/broker.h"
 #include "broker/lib/base/pem.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/topic.h"
@@ -39,7 +40,8 @@ struct admitted {
     const char *access;    /* the action of its rules, or MIXED */
     json_t     *topics;    /* owned */
     const json_t *rules;   /* of its stored role; NULL if it has none */
-    size_t        allows_at; /* new topics go before this one of them, so that each denial stays above the allows that it was above */
+    size_t
+        allows_at; /* new topics go before this one of them, so that each denial stays above the allows that it was above */
 };
 
 /* Takes over `body`. Returns the status; *answer may be NULL. */
@@ -221,8 +223,9 @@ static void note_end_of_anonymous_access(struct call *c, json_t *before, json_t 
     }
     if (buffer_len(&closed) > 0)
         add_note(checked, json_sprintf("This ends anonymous access on %.*s. Admit the other clients too, or set "
-                                       "enable_authn = false on a listener that needs no login.",
-                                       VIEW_ARG(buffer_view(&closed))));
+                                       "%senable_authn = false on a listener that needs no login.",
+                                       VIEW_ARG(buffer_view(&closed)),
+                                       c->broker->source.nanomq ? "mainspring.listeners.TYPE.NAME." : ""));
     buffer_fini(&closed);
     json_decref(now);
 }
@@ -553,7 +556,8 @@ static bool read_rights(struct call *c, struct admitted *a)
     json_decref(topics);
     a->access = call_string(c, "access", a->access);
     if (names_rights(c) && json_is_string(a->rules)) {
-        reply_error(c, 400, "BAD_REQUEST", "The rules of %s are written as in acl.conf. Edit the role %s", a->name, a->role);
+        reply_error(c, 400, "BAD_REQUEST", "The rules of %s are written as in acl.conf. Edit the role %s", a->name,
+                    a->role);
         return false;
     }
     if (names_rights(c) && strcmp(a->access, MIXED) == 0) {

@@ -42,9 +42,9 @@ static struct client_info *describe_client(struct conf *conf, const struct login
     const char *const options[][2] = {
         { login->by_certificate ? "--cn" : "--username", login->name },
         { "--client", origin->client_id ? origin->client_id : login->name },
-        { "--ip", origin->network ? origin->address : OTHER_HOST },
-        { "--listener", origin->listener ? origin->listener : login->listener },
-        { "--zone", origin->zone },
+        { "--ip", origin->network ? origin->example_address : OTHER_HOST },
+        { "--listener", origin->listener ? origin->example_listener : login->listener },
+        { "--zone", origin->example_zone },
     };
     const char         *words[2 * ARRAY_LEN(options)];
     size_t              count = 0;
@@ -200,7 +200,7 @@ static size_t most_searches(const struct logins *all)
 static void try_role(struct conf *conf, const struct conf_role *role, const struct logins *all, json_t *warnings)
 {
     struct buffer       step = {};
-    struct role_origins origins = role_origins_of(role);
+    struct role_origins origins = role_origins_of(conf, role);
 
     buffer_printf(&step, "role %s%c", role->name, '\0');
     for (size_t i = 0; i < origins.count; i++)
@@ -378,7 +378,7 @@ static json_t *all_rights_of(struct conf *conf, const struct login *login)
     for (const struct conf_role *role = conf->authorization.roles;
          role < conf->authorization.roles + conf->authorization.roles_count; role++) {
         struct role_origins origins =
-            is_for_another_login(role, login) ? (struct role_origins){} : role_origins_of(role);
+            is_for_another_login(role, login) ? (struct role_origins){} : role_origins_of(conf, role);
 
         for (size_t i = 0; i < origins.count; i++) {
             json_t *there = role_origin_is_any(&origins.items[i]) ? nullptr : rights_of(conf, login, &origins.items[i]);

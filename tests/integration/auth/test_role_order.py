@@ -133,6 +133,8 @@ def test_a_role_for_a_network_or_listener_is_in_the_warnings_and_the_rights():
         admit(b)
         assert [re.search("hidden from (.*?),", text)[1] for text in api.post(f"{ROLES}/office", office).json["warnings"]] == [
             "pub from 10.0.0.0/8", "pub from fd00::/8"]
+        for match, where in (({"clientid": "bad-*"}, "with the client ID bad-*"), ({"listener": "tcp:l*"}, "on the listener tcp:l*")):
+            assert f"hidden from pub {where}," in api.put(f"{ROLES}/office", {**office, "match": match}).json["warnings"][0]
         assert api.put(f"{ROLES}/office", {**office, "match": {"ipaddr": "10.0.0.0/8"}}).status == 200
         ok(b, "authz", "move-role", "office", "front")
         for name in ("line", "absent"):
@@ -147,6 +149,8 @@ def test_only_a_role_that_denies_everybody_everything_may_follow_an_allow_withou
         admit(b)
         assert "warnings" not in api.post(f"{ROLES}/closing", {"match": {"username": "*"}, "rules": "{deny, all}."}).json
         assert "warnings" not in api.put(f"{ROLES}/client_pub", api.get(f"{ROLES}/client_pub").json).json
+        for match in ({"username": ["*"]}, [{"username": "pub"}, {"clientid": "*"}], {"ipaddr": ["0.0.0.0/0", "::/0"]}):
+            assert "warnings" not in api.put(f"{ROLES}/closing", {"match": match, "rules": "{deny, all}."}).json
         assert "hidden from pub" in api.put(f"{ROLES}/closing", {"match": {"username": "p*"}, "rules": "{deny, all}."}).json["warnings"][0]
 
 

@@ -118,7 +118,8 @@ def test_a_gateway_ends_a_removed_user_and_audits_the_command():
 def test_admit_says_that_it_ends_the_anonymous_access_of_the_gateway_s_own_machine():
     with Edge(PUBLIC + BRIDGE % "username = basel, password = pw") as edge:
         assert code(edge) == 0
-        assert "ends anonymous access on tcp:default" in ok(edge, "admit", "plc7") and code(edge) != 0
+        assert re.search("ends anonymous access on tcp:default.* mainspring.listeners.TYPE.NAME.enable_authn", ok(edge, "admit", "plc7"))
+        assert code(edge) != 0
 
 
 def test_join_does_not_lock_out_a_running_plant_and_a_bundle_does_not_open_it():
