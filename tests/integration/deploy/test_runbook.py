@@ -10,7 +10,7 @@ ENTRIES = {name for row in re.findall(r"^\| (.*?) \|", RUNBOOK, re.M) for name i
 # An alarm's name is a literal argument, a macro, the format of a variable, or a row of a table.
 NAMES = re.compile(r'(?:alarm_activate\(\s*|alarm_update\(\s*|set_alarm\(|update_alarm\(b, |raise_alarm\(\s*r, |[_ ]ALARM +)"(\w+)["/]|printf\([^"\n]*(?:name|alarm)[^"\n]*"(\w+)/%|\[QUEUE_\w+\] = \{ "(\w+)"')
 NAMED_ELSEWHERE = {"conduit.c": {"connector", "action", "source"}, "chain.c": {"authenticator_unavailable"},
-                   "invalid_settings.c": {"invalid_setting", "hidden_setting", "crl_unused"},
+                   "user_file.c": {"users_file_missing"}, "invalid_settings.c": {"invalid_setting", "hidden_setting", "crl_unused"},
                    "collection_upkeep.c": {"queue_dropping", "stream_truncated"}, "loss_alarm.c": {"messages_lost", "session_expired"},
                    "device_alarms.c": set(re.findall(r'"(\w+)/"', (ROOT / "bridge/devices/service/device_alarms.c").read_text()))}
 
