@@ -216,8 +216,11 @@ static void translate_listeners(struct reader *r)
 static const struct conf_value *put_rest_users(struct reader *r, struct conf_value *users, struct conf_value *to,
                                                bool *has_default_password)
 {
-    struct conf_value *list = users ? put_array(r, to, "users") : nullptr;
+    struct conf_value *list;
 
+    if (!users)
+        return nullptr;
+    list = put_array(r, to, "users");
     for (size_t i = 0; i < count_of(users); i++) {
         struct conf_value *user = take_item(r, users, i);
         const char        *name = take_text(r, user, "username", ""), *password = take_text(r, user, "password", "");
