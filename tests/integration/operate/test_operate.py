@@ -21,8 +21,8 @@ ROOT = Path(__file__).resolve().parents[3]
 DEPLOY = ROOT / "conf/deploy"
 
 
-def run(*args, **more):
-    return subprocess.run([str(a) for a in args], capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL, **more)
+def run(*args, timeout=120, **more):
+    return subprocess.run([str(a) for a in args], capture_output=True, text=True, timeout=timeout, stdin=subprocess.DEVNULL, **more)
 
 
 # --- the doctor -----------------------------------------------------------------
@@ -165,7 +165,7 @@ def test_dashboards_and_alerts_ask_for_figures_there_are():
 
 def test_alert_rules_are_right():
     assert run("promtool", "check", "rules", DEPLOY / "prometheus/mainspring.rules.yml").returncode == 0
-    done = run("promtool", "test", "rules", DEPLOY / "prometheus/mainspring.test.yml")
+    done = run("promtool", "test", "rules", DEPLOY / "prometheus/mainspring.test.yml", timeout=400)    # 20 s of CPU, on busy cores
     assert done.returncode == 0, done.stdout + done.stderr
 
 
