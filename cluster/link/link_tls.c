@@ -14,6 +14,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/text_file.h"
+#include "cluster/link/link_client_cas.h"
 #include "cluster/link/link_psk.h"
 #include "cluster/link/link_revocation.h"
 #include "cluster/link/links.h"
@@ -93,6 +94,13 @@ static int verify_peer(int verified, X509_STORE_CTX *store)
     bool is_whole = verified && X509_STORE_CTX_get_error_depth(store) == 0;
     int  error = is_whole ? revocation_error(X509_STORE_CTX_get0_chain(store)) : X509_V_OK;
 
+    if (is_whole && link_client_cas_are_in(X509_STORE_CTX_get0_chain(store))) {
+        log_limited(LOG_WARN, nullptr,
+                    "cluster_peer_has_client_certificate reason=\"a listener trusts its CA for clients\" "
+                    "hint=\"if it is a node, give the nodes a CA of their own, or set "
+                    "cluster.link.ssl_options.peer_name\"");
+        error = X509_V_ERR_CERT_REJECTED;
+    }
     if (error != X509_V_OK) {
         X509_STORE_CTX_set_error(store, error);
         return 0;

@@ -6,7 +6,9 @@
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/key_pair.h"
 #include "broker/lib/base/log.h"
+#include "broker/lib/base/pem.h"
 #include "cluster/link/link_certificate.h"
+#include "cluster/link/link_client_cas.h"
 #include "cluster/link/link_tls.h"
 #include "cluster/membership/discovery.h"
 #include "cluster/membership/link_check.h"
@@ -163,6 +165,37 @@ void link_check_find_invalid(const struct conf *conf, struct conf_report *report
                         "the links between nodes trust its CA, so a client's certificate would pass as a node's; "
                         "first " SHARED_CA_ADVICE);
     free(ca);
+}
+
+static void add_client_cas(const struct conf *conf, const struct conf_ssl_options *listener, STACK_OF(X509) *all)
+{
+    STACK_OF(X509) *cas;
+    char           *path;
+
+    if (listener->verify != CONF_VERIFY_PEER)
+        return;
+    path = conf_listener_tls_path(conf, listener, BUNDLE_CA);
+    cas = pem_load_certificates(path);
+    (void)X509_add_certs(all, cas, X509_ADD_FLAG_UP_REF);
+    pem_free_certificates(cas);
+    free(path);
+}
+
+void link_check_follow_listeners(const struct conf *conf)
+{
+    const struct conf_dashboard_https *https = &conf->dashboard.listeners.https;
+    STACK_OF(X509)                    *all;
+
+    if (!names_files(conf) || *conf->cluster.link.ssl_options.peer_name)
+        return;
+    all = sk_X509_new_null();
+    for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
+        if (l->enable)
+            add_client_cas(conf, &l->ssl_options, all);
+    }
+    if (https->enable)
+        add_client_cas(conf, &https->ssl_options, all);
+    link_client_cas_set(all);
 }
 
 /* ---- the listeners' default files, which the links of release 0.8.0 used where no others were written ---- */
@@ -367,6 +400,8 @@ enum status link_setup_start(struct links *links, const struct conf *conf, uint6
                                                .peer_name = l->ssl_options.peer_name };
 
     follow_emqx_bind(conf, &config);
+    if (links)
+        link_check_follow_listeners(conf);
     if (uses_cookie(conf))
         config.cookie = conf->node.cookie;
     else if (!config.plain && !*config.peer_name)

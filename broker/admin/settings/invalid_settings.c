@@ -133,6 +133,7 @@ static json_t *wanted_invalid(const struct broker *b)
 
     conf_report_fini(&in_force);
     find_invalid(b->conf, &in_force);
+    link_check_follow_listeners(b->conf);
     want_alarms(wanted, &in_force, CONF_INVALID, INVALID_PREFIX);
     return wanted;
 }

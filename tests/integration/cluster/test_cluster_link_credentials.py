@@ -154,6 +154,18 @@ def test_the_certificate_of_a_device_admits_no_node(plant, written, complaint):
                              prepare=lambda node: with_default_files(node, plant, "broker"))
 
 
+def test_a_device_ca_far_below_the_ca_of_the_nodes_admits_no_node(plant, tmp_path):
+    devices = Authority(tmp_path, "devices", Authority(tmp_path, "site", plant))
+    devices.issue("device", extensions="subjectAltName=IP:127.0.0.1\n" + BOTH)
+    with (devices.folder / "device.pem").open("a") as file:
+        file.write(devices.chain)
+    device = files_of(devices, "device").replace(str(devices.pem), str(plant.pem))
+    listener = f'{VERIFYING_LISTENER}listeners.ssl.devices.ssl_options {{ cacertfile = "{devices.pem}", partial_chain = true }}\n'
+    assert_third_is_kept_out(lambda number: f"cluster.link.ssl_options {{ {device} }}" if number == 2 else
+                             f"{listener}cluster.link.ssl_options {{ {files_of(plant, 'broker')} }}",
+                             "cluster_peer_has_client_certificate", prepare=lambda node: with_default_files(node, plant, "broker"))
+
+
 def test_check_refuses_credentials_that_were_not_written_for_nodes(plant, tmp_path):
     below, other = Authority(tmp_path, "devices", plant), Authority(tmp_path, "other")
     (tmp_path / "both.pem").write_text(other.pem.read_text() + plant.pem.read_text())
