@@ -60,7 +60,7 @@ if(CMAKE_C_COMPILER_ID STREQUAL GNU)
     # Otherwise { 0 } clears only the first member of a union. protobuf-c's generated code needs all of it cleared.
     add_compile_options(-fzero-init-padding-bits=unions)
 else()
-    target_compile_options(ms_flags INTERFACE -Wthread-safety)
+    target_compile_options(ms_flags INTERFACE -Wthread-safety -Wno-enum-float-conversion)    # many constants are enums
 endif()
 target_link_options(ms_flags INTERFACE LINKER:--build-id LINKER:--as-needed)    # broker/lib/base/build_id.h
 if(MAINSPRING_SANITIZE)

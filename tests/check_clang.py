@@ -31,7 +31,7 @@ def flags_of(entry):
             skip = True
         elif word != entry["file"] and not word.startswith(DROPPED):
             kept.append(word)
-    return kept
+    return [*kept, "-Wno-enum-float-conversion"]    # as in CMakeLists.txt
 
 
 def batches(entries):
