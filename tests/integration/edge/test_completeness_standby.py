@@ -47,7 +47,7 @@ class Regions(Cloud):
 def test_a_changed_rule_is_repaired_for_what_came_through_the_standby(tmp_path, link, name):
     with Regions(tmp_path, REPAIR + rule("r", SQL % 1, ACTION), link=link) as cloud:
         eventually(lambda: "repair_stream_ready" in cloud.broker.log_text())
-        began_ms = cloud.now_ms()
+        began_ms = cloud.now_ms() + 1    # the broker rounds the start of the stream up to the next millisecond
         cloud.publish("a", {"n": 1})
         cloud.publish_through_standby({"n": 2})
         cloud.settle()
