@@ -71,8 +71,20 @@ static bool has_source(const struct cargo *c, struct record_source source)
     return c->source.id == source.id && c->source.is_repair == source.is_repair;
 }
 
+static struct cargo *add_open_cargo(struct cargo *c)
+{
+    if (box.count == box.room) {
+        box.room = max_size(8, 2 * box.room);
+        box.open = mem_realloc(box.open, box.room * sizeof(struct cargo *));
+    }
+    box.open[box.count++] = c;
+    return c;
+}
+
 static struct cargo *open_cargo(struct worker *w, struct sink *s, struct origin origin)
 {
+    struct cargo *c;
+
     for (size_t i = 0; i < box.count; i++) {
         if (box.open[i]->sink != s || box.open[i]->producer != origin.producer)
             continue;
@@ -80,13 +92,9 @@ static struct cargo *open_cargo(struct worker *w, struct sink *s, struct origin 
             return box.open[i];
         outbox_flush(w);
     }
-    if (box.count == box.room) {
-        box.room = max_size(8, 2 * box.room);
-        box.open = mem_realloc(box.open, box.room * sizeof(struct cargo *));
-    }
-    box.open[box.count] = cargo_new(s, CARGO_RECORDS, origin.producer);
-    box.open[box.count]->source = origin.source;
-    return box.open[box.count++];
+    c = cargo_new(s, CARGO_RECORDS, origin.producer);
+    c->source = origin.source;
+    return add_open_cargo(c);
 }
 
 /* Behind all that was put before. */
@@ -135,6 +143,17 @@ static void count_incoming(struct cargo *c, size_t bytes)
     c->incoming_bytes += bytes;
 }
 
+/* An open cargo has got an item of `len` bytes. */
+static void note_gathered(struct worker *w, struct cargo *c, size_t len)
+{
+    c->count++;
+    cargo_join(w, c);
+    box.due_ms = min_u64(box.bytes > 0 ? box.due_ms : UINT64_MAX, sync_pace_due_ms(w));
+    box.bytes += len;
+    if (is_due_to_flush(c))
+        outbox_flush(w);
+}
+
 /* The record's own bytes lie at the end of the cargo, at `before`, behind room for their length. mark and hold as in
  * sink_take_waited(). */
 static void keep_record(struct worker *w, struct cargo *c, size_t before, const struct new_record *record,
@@ -162,12 +181,7 @@ static void keep_record(struct worker *w, struct cargo *c, size_t before, const 
     else
         (void)le_put((uint8_t *)c->bytes.data + c->bytes.start + before, len - 4, 4);
     count_incoming(c, buffer_len(&c->bytes) - before);
-    c->count++;
-    cargo_join(w, c);
-    box.due_ms = min_u64(box.bytes > 0 ? box.due_ms : UINT64_MAX, sync_pace_due_ms(w));
-    box.bytes += len;
-    if (is_due_to_flush(c))
-        outbox_flush(w);
+    note_gathered(w, c, len);
 }
 
 /* Dropping the oldest records makes no room on a full disk, or without a leader. */
@@ -283,9 +297,8 @@ void sink_take(struct worker *w, struct sink *s, struct view record)
     keep_record(w, c, before, &(struct new_record){ .own = record }, origin, NULL, NULL);
 }
 
-void sink_take_aside(struct worker *w, struct sink *s, const struct queue_failure *f)
+static struct cargo *dead_letter_cargo(struct sink *s, struct origin origin, const struct queue_failure *f)
 {
-    struct origin origin = next_origin();
     struct cargo *c = cargo_new(s, CARGO_DEAD_LETTER, origin.producer);
 
     if (origin.producer)
@@ -295,7 +308,21 @@ void sink_take_aside(struct worker *w, struct sink *s, const struct queue_failur
     c->failure = *f;
     c->failure.reason.p = buffer_view(&c->bytes).p;
     c->failure.record = view_skip(buffer_view(&c->bytes), f->reason.len);
-    ship_alone(w, c);
+    return c;
+}
+
+void sink_take_aside(struct worker *w, struct sink *s, const struct queue_failure *f)
+{
+    ship_alone(w, dead_letter_cargo(s, next_origin(), f));
+}
+
+/* It takes no number, so that the other records of a message have the same ones whether a rule fails or not. */
+void sink_gather_aside(struct worker *w, struct sink *s, const struct queue_failure *f)
+{
+    struct cargo *c = add_open_cargo(dead_letter_cargo(s, (struct origin){ .producer = 0 }, f));
+
+    c->is_own = true;
+    note_gathered(w, c, buffer_len(&c->bytes));
 }
 
 static void close_cargoes(struct worker *w)

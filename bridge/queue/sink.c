@@ -101,7 +101,7 @@ void sinks_sample(void)
     replication_find_queues();
     for (struct sink *s = first(); s; s = s->next) {
         replication_sample(s);
-        if (s->queue)
+        if (s->queue && !queue_is_of_failed_inputs(view_of(s->id)))
             disk_share_note_queue(bytes_on_disk(sink_filling_queue(s)));
         pace_sample(&s->pace, atomic_load_explicit(&s->matched, memory_order_relaxed));
         sink_weigh(s);    /* also one that nobody empties any more */

@@ -162,6 +162,8 @@ void sink_take_waited(struct worker *w, struct sink *s, struct new_record record
 /* A record of another node's queue, or one that lies aside there: whoever waits, waits for it. */
 void sink_take(struct worker *w, struct sink *s, struct view record);
 void sink_take_aside(struct worker *w, struct sink *s, const struct queue_failure *f);
+/* A dead letter for the local queue, which is written together with the other records of this iteration. */
+void sink_gather_aside(struct worker *w, struct sink *s, const struct queue_failure *f);
 /* Some sink that holds publishers back has no room. Costs one look. */
 bool sinks_hold_back(void);
 enum sink_room sink_room(struct sink *s);

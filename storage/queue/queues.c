@@ -36,7 +36,7 @@ static void reset_queue(void *unused, struct queue *q)
 {
     (void)unused;
     q->_head = q->_next = q->_first = 1;
-    q->_plan_end = 0;
+    q->_plan_end = q->_first_failed = 0;
     free(q->_sources);
     q->_sources = NULL;
     atomic_store(&q->has_open_plan, false);
@@ -46,6 +46,7 @@ static void reset_queue(void *unused, struct queue *q)
     queue_count(&q->bytes, 0);
     queue_count(&q->oldest_ms, 0);
     queue_count(&q->failed, 0);
+    queue_count(&q->failed_bytes, 0);
 }
 
 struct queue *queues_get(struct queues *all, struct view name)
@@ -83,7 +84,10 @@ void queues_each(struct queues *all, void (*fn)(void *arg, struct queue *q), voi
 
 static void add_to_count(void *count, struct queue *q)
 {
-    if (!queue_is_of_rule(view_of(q->name)))
+    constexpr uint64_t FLOOD_COUNT = 1000;    /* dead letters move one at a time */
+    bool is_flood = queue_is_of_failed_inputs(view_of(q->name)) && queue_counted(&q->failed) > FLOOD_COUNT;
+
+    if (!queue_is_of_rule(view_of(q->name)) && !is_flood)
         *(uint64_t *)count += queue_counted(&q->waiting) + queue_counted(&q->failed);
 }
 
@@ -111,8 +115,10 @@ void queue_save(struct queues *all, const struct queue *q)
     put_le(&row, queue_counted(&q->failed), 8);
     put_le(&row, q->_next_failed, 8);
     put_le_view(&row, view_of(q->name), 2);
-    if (queue_gaps(q) > 0)
+    if (queue_gaps(q) > 0 || queue_is_of_failed_inputs(view_of(q->name)))
         put_le(&row, queue_gaps(q), 8);
+    if (queue_is_of_failed_inputs(view_of(q->name)))
+        put_le(&row, queue_counted(&q->failed_bytes), 8);
     rows_put(all->rows, state_key_view(&key), buffer_view(&row));
     buffer_fini(&row);
 }
@@ -169,6 +175,7 @@ static bool load_queue(struct queues *all, struct view value)
     queue_count(&q->waiting, q->_next - q->_head - (cursor_left(&c) >= 8 ? read_le(&c, 8) : 0));
     if (queue_counted(&q->failed) > 0)
         queue_each_failure(all, q, 0, sample_failure, &(struct failure_sample){ .queue = q });
+    queue_count(&q->failed_bytes, cursor_left(&c) >= 8 ? read_le(&c, 8) : numbers[4] * queue_counted(&q->failed_size));
     queue_load_plan(all, q);
     queue_load_checkpoint(q);
     return queue_load_sources(q);

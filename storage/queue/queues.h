@@ -41,6 +41,14 @@ static inline bool queue_is_of_rule(struct view name)
     return view_starts_with(name, VIEW(QUEUE_OF_RULE));
 }
 
+/* The inputs for which a rule has failed are the dead letters of a local queue whose name begins with this. */
+#define QUEUE_OF_FAILED_INPUTS "rule:"
+
+static inline bool queue_is_of_failed_inputs(struct view name)
+{
+    return view_starts_with(name, VIEW(QUEUE_OF_FAILED_INPUTS));
+}
+
 struct queue {
     const char       *name;
     uint64_t          id;           /* made of the name: the same for good */
@@ -52,6 +60,7 @@ struct queue {
     atomic_ullong     oldest_ms;    /* when the oldest came, UTC; 0: none waits */
     atomic_ullong     failed;       /* records that lie aside */
     atomic_ullong     failed_size;  /* their mean size in bytes; after a start, that of a sample */
+    atomic_ullong     failed_bytes; /* their exact size; only a queue of failed inputs keeps it over a restart */
     atomic_bool       has_open_plan;    /* records of the planned segment are still queued */
     atomic_bool       has_owner;        /* it has a row of queue_checkpoint.h */
     /* the state thread's */
@@ -59,6 +68,7 @@ struct queue {
     uint64_t          _next;
     uint64_t          _first;       /* of the run with head in it */
     uint64_t          _next_failed;
+    uint64_t          _first_failed; /* none is below it */
     uint64_t          _plan_end;
     struct queue_read *_reader;     /* waits for an append */
     struct queue_sources *_sources; /* queue_sources.h; NULL: it has had no marker */
@@ -85,7 +95,7 @@ void queue_init_address(struct queue *q, const char *name, uint16_t shards);
 struct queue *queues_get(struct queues *all, struct view name);
 /* A lock is held meanwhile: fn waits for nothing. */
 void queues_each(struct queues *all, void (*fn)(void *arg, struct queue *q), void *arg);
-/* Records and dead letters of those of actions. */
+/* The records and dead letters that a node hands over before it leaves. A flood of failed inputs does not count. */
 uint64_t queues_count(struct queues *all);
 
 /* ---- commands; each appends itself to `out`, behind whatever length the proposal wants before it ---- */
@@ -145,6 +155,8 @@ void queue_add_place(struct buffer *out, uint64_t run_n, uint64_t n);
  * value is how many were. */
 void queue_put_retry(struct buffer *out, const struct queue *q, uint64_t n);
 void queue_put_purge(struct buffer *out, const struct queue *q, uint64_t n);
+/* Drops the oldest failed ones until `bytes` are free, and answers how many. Only for a local queue: 0.8.0 drops none. */
+void queue_put_purge_oldest(struct buffer *out, const struct queue *q, uint64_t bytes);
 /* One that failed in a queue of the same name on another node: it lies aside here. */
 void queue_put_aside(struct buffer *out, const struct queue *q, const struct queue_failure *f);
 /* Deletes its records and dead letters. The answer's value is how many there were. */

@@ -146,6 +146,13 @@ static enum status apply_compressed(struct queue *q, struct cursor *c, const str
     return st;
 }
 
+static uint64_t failure_bytes(const struct queue_failure *f)
+{
+    constexpr uint64_t KEY_AND_HEAD_BYTES = 48;
+
+    return KEY_AND_HEAD_BYTES + f->reason.len + f->record.len;
+}
+
 static void put_failure(struct queues *all, struct queue *q, const struct queue_failure *f)
 {
     struct state_key key = queue_row_key(all, TABLE_J, q, q->_next_failed++);
@@ -157,6 +164,7 @@ static void put_failure(struct queues *all, struct queue *q, const struct queue_
     buffer_fini(&row);
     queue_note_failure_size(q, f, queue_counted(&q->failed));
     queue_count(&q->failed, queue_counted(&q->failed) + 1);
+    queue_count(&q->failed_bytes, queue_counted(&q->failed_bytes) + failure_bytes(f));
 }
 
 /* ---- parts of a record ---- */
@@ -425,9 +433,8 @@ static enum status apply_remove(struct queues *all, struct queue *q, struct curs
 /* ---- dead letters ---- */
 
 struct taking {
-    struct queues *all;
-    struct queue  *queue;
     uint64_t       only;       /* 0: up to RETRY_MAX */
+    uint64_t       bytes, max_bytes;    /* the one that reaches max_bytes is the last */
     struct buffer  records;    /* { len4 record } */
     uint64_t       taken[RETRY_MAX];
     unsigned       count;
@@ -441,26 +448,35 @@ static bool take(void *arg, uint64_t n, const struct queue_failure *f)
         return false;
     put_le_view(&t->records, f->record, 4);
     t->taken[t->count++] = n;
-    return !t->only && t->count < RETRY_MAX;
+    t->bytes += failure_bytes(f);
+    return !t->only && t->count < RETRY_MAX && t->bytes < t->max_bytes;
 }
 
-static void drop_failures(struct queues *all, struct queue *q, const uint64_t *numbers, unsigned how_many)
+static void uncount_failures(struct queue *q, uint64_t count, uint64_t bytes)
 {
-    for (unsigned i = 0; i < how_many; i++) {
-        struct state_key key = queue_row_key(all, TABLE_J, q, numbers[i]);
+    uint64_t left = queue_counted(&q->failed) - count, had_bytes = queue_counted(&q->failed_bytes);
+
+    queue_count(&q->failed_bytes, left > 0 ? had_bytes - min_u64(had_bytes, bytes) : 0);
+    queue_count(&q->failed, left);
+}
+
+/* Moves dead letters from number `from` on into `t`. */
+static void take_failures(struct queues *all, struct queue *q, uint64_t from, struct taking *t)
+{
+    queue_each_failure(all, q, from, take, t);
+    for (unsigned i = 0; i < t->count; i++) {
+        struct state_key key = queue_row_key(all, TABLE_J, q, t->taken[i]);
 
         rows_delete(all->rows, state_key_view(&key));
     }
-    queue_count(&q->failed, queue_counted(&q->failed) - how_many);
+    uncount_failures(q, t->count, t->bytes);
 }
 
 static uint64_t apply_retry(struct queues *all, struct queue *q, uint64_t n)
 {
-    struct taking t = { .all = all, .queue = q, .only = n };
+    struct taking t = { .only = n, .max_bytes = UINT64_MAX };
 
-    buffer_init(&t.records);
-    queue_each_failure(all, q, n, take, &t);
-    drop_failures(all, q, t.taken, t.count);
+    take_failures(all, q, n, &t);
     if (t.count > 0) {
         append(all, q, t.count, plain_body(&t.records), VIEW_NONE);
         queue_note_retry(q);
@@ -470,20 +486,40 @@ static uint64_t apply_retry(struct queues *all, struct queue *q, uint64_t n)
     return t.count;
 }
 
-static uint64_t apply_purge(struct queues *all, struct queue *q, uint64_t n)
+/* It begins at _first_failed, so as not to pass the rows that it has deleted before. */
+static uint64_t purge_oldest(struct queues *all, struct queue *q, uint64_t bytes)
 {
-    struct taking    t = { .all = all, .queue = q, .only = n };
+    uint64_t count = 0;
+
+    for (uint64_t freed = 0; freed < bytes;) {
+        struct taking t = { .max_bytes = bytes - freed };
+
+        take_failures(all, q, q->_first_failed, &t);
+        buffer_fini(&t.records);
+        if (t.count == 0)
+            break;
+        q->_first_failed = t.taken[t.count - 1] + 1;
+        count += t.count;
+        freed += t.bytes;
+    }
+    return count;
+}
+
+static uint64_t apply_purge(struct queues *all, struct queue *q, struct cursor *c)
+{
+    uint64_t         n = read_le(c, 8);
+    struct taking    t = { .only = n };
     struct state_key prefix = queue_prefix(all, TABLE_J, q);
     uint64_t         all_of_them = queue_counted(&q->failed);
 
+    if (n == QUEUE_PURGE_OLDEST && cursor_left(c) >= 8)
+        return purge_oldest(all, q, read_le(c, 8));
     if (n == 0) {
         rows_delete_prefix(all->rows, state_key_view(&prefix));
-        queue_count(&q->failed, 0);
+        uncount_failures(q, all_of_them, 0);
         return all_of_them;
     }
-    buffer_init(&t.records);
-    queue_each_failure(all, q, n, take, &t);
-    drop_failures(all, q, t.taken, t.count);
+    take_failures(all, q, n, &t);
     buffer_fini(&t.records);
     return t.count;
 }
@@ -512,7 +548,7 @@ static uint64_t apply_forget(struct queues *all, struct queue *q)
     queue_count(&q->waiting, 0);
     queue_count(&q->bytes, 0);
     queue_count(&q->oldest_ms, 0);
-    queue_count(&q->failed, 0);
+    uncount_failures(q, queue_counted(&q->failed), 0);
     if (q->replicated || q->_sources)    /* replicas and markers need the same numbers after a restart */
         queue_save(all, q);
     return count;
@@ -530,7 +566,7 @@ static void apply_command(struct queues *all, struct queue *q, uint8_t kind, str
     case QUEUE_DONE: apply_done(all, q, c); break;
     case QUEUE_REMOVE: out->status = apply_remove(all, q, c); break;
     case QUEUE_RETRY: out->value = apply_retry(all, q, read_le(c, 8)); break;
-    case QUEUE_PURGE: out->value = apply_purge(all, q, read_le(c, 8)); break;
+    case QUEUE_PURGE: out->value = apply_purge(all, q, c); break;
     case QUEUE_PART: apply_part(all, q, c); return;
     case QUEUE_PARTED: out->status = apply_parted(all, q, c, n); break;
     case QUEUE_ASIDE: apply_aside(all, q, c); break;

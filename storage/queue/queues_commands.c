@@ -115,6 +115,13 @@ void queue_put_purge(struct buffer *out, const struct queue *q, uint64_t n)
     put_le(out, n, 8);
 }
 
+void queue_put_purge_oldest(struct buffer *out, const struct queue *q, uint64_t bytes)
+{
+    assert(!q->replicated);
+    queue_put_purge(out, q, QUEUE_PURGE_OLDEST);
+    put_le(out, bytes, 8);
+}
+
 void queue_put_aside(struct buffer *out, const struct queue *q, const struct queue_failure *f)
 {
     queue_begin_command(out, QUEUE_ASIDE, q);

@@ -20,6 +20,7 @@
 
 /* The first byte of a command. */
 enum { QUEUE_APPEND = 1, QUEUE_DONE, QUEUE_RETRY, QUEUE_PURGE, QUEUE_FORGET, QUEUE_PART, QUEUE_PARTED, QUEUE_ASIDE };
+constexpr uint64_t QUEUE_PURGE_OLDEST = UINT64_MAX;    /* in place of a dead letter's number; bytes8 follow */
 enum { QUEUE_DAMAGE = 31 };     /* now6, and no name of a queue */
 enum { QUEUE_NUMBERED = 9 };    /* producer8 len4 numbers, then another command */
 enum { QUEUE_MARKED = 10 };     /* len4 marks, then another command */

@@ -303,6 +303,44 @@ static void test_what_failed_on_another_node_lies_aside_here(void **state)
     state_store_close(store);
 }
 
+static uint64_t purge_oldest(struct queues *all, const struct queue *q, uint64_t bytes)
+{
+    struct buffer command = { 0 };
+    uint64_t      count;
+
+    queue_put_purge_oldest(&command, q, bytes);
+    count = apply(all, &command);
+    buffer_fini(&command);
+    return count;
+}
+
+static void test_the_oldest_failed_inputs_go_by_their_size(void **state)
+{
+    struct state_store *store = state_store_open_memory();
+    struct queues      *all = queues_open(store, GROUP, NULL);
+    struct queue       *q = queues_get(all, VIEW(QUEUE_OF_FAILED_INPUTS "r"));
+    uint64_t            each;
+
+    (void)state;
+    for (unsigned i = 0; i < 250; i++) {
+        struct buffer command = { 0 };
+
+        queue_put_aside(&command, q, &(struct queue_failure){ .reason = VIEW("why"), .record = VIEW("r") });
+        (void)apply(all, &command);
+        buffer_fini(&command);
+    }
+    each = q->failed_bytes / 250;
+    assert_int_equal(purge_oldest(all, q, 1), 1);
+    assert_int_equal(purge_oldest(all, q, 199 * each), 199);
+    assert_int_equal(command_on_failed(all, q, true, 200), 0);
+    assert_int_equal(command_on_failed(all, q, true, 201), 1);
+    assert_int_equal(q->failed_bytes, 49 * each);
+    assert_int_equal(purge_oldest(all, q, UINT64_MAX), 49);
+    assert_int_equal(q->failed + q->failed_bytes, 0);
+    queues_close(all);
+    state_store_close(store);
+}
+
 static void test_what_failed_goes_to_another_queue(void **state)
 {
     struct state_store *store = state_store_open_memory();
@@ -511,6 +549,7 @@ int main(void)
         cmocka_unit_test(test_limits_say_what_has_to_go),
         cmocka_unit_test(test_what_failed_lies_aside_until_it_is_tried_again_or_dropped),
         cmocka_unit_test(test_what_failed_on_another_node_lies_aside_here),
+        cmocka_unit_test(test_the_oldest_failed_inputs_go_by_their_size),
         cmocka_unit_test(test_what_failed_goes_to_another_queue),
         cmocka_unit_test(test_a_record_in_parts_is_one_record),
         cmocka_unit_test(test_a_shared_part_outlasts_the_record_that_brought_it),
