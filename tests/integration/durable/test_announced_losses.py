@@ -558,3 +558,17 @@ def test_a_removed_default_message_expiry_no_longer_applies_to_a_connected_publi
         b.barrier()
         plc.publish("t", b"after", 1)
         assert reader.message().get("message_expiry_interval") is None
+
+
+def test_a_queue_length_that_comes_into_force_late_names_the_stuck_client():
+    """As in a cluster's first second: the largest length applies until all nodes are known to agree."""
+    with Cluster(3, "durable_sessions.max_queue_len = 5") as cluster:
+        first, other = cluster[0], cluster[2]
+        reload_with(other, "durable_sessions.max_queue_len = 1000")
+        with come(first, "stuck", properties=[*FOR_EVER, ("receive_maximum", 1)], keepalive=0) as stuck:
+            eventually(lambda: get(first, "/clients/stuck")["mqueue_max"] == 1000)
+            stuck.subscribe("held", 1)
+            send(first, "held", numbered(40))
+            eventually(lambda: get(first, "/clients/stuck")["mqueue_len"] == 39)
+            reload_with(other, "durable_sessions.max_queue_len = 5")
+            eventually(lambda: listed(first, "messages_lost") == {("stuck", "queue_full"): 34})

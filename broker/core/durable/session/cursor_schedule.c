@@ -466,8 +466,11 @@ void cursors_pump(struct durable_session *ds)
             schedule->pass_at_s = ds->worker->now_s + ORDER_WAIT_S;
         pump_at_next_tick(ds);
     }
-    if (schedule->waiting_count > 0)
-        read_ahead(ds);
+    if (schedule->waiting_count == 0)
+        return;
+    if (durable_queue_awaits_limit(ds)) /* a client that acknowledges nothing would never report what the limit drops */
+        pump_at_next_tick(ds);
+    read_ahead(ds);
 }
 
 /* ---- at a tick ---- */

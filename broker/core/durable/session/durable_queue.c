@@ -379,6 +379,13 @@ static void apply_settings(struct durable_session *ds, bool has_limit, bool has_
     cursors_forget_released(ds);
 }
 
+bool durable_queue_awaits_limit(const struct durable_session *ds)
+{
+    uint32_t own = ds->session->zone->durable_sessions.max_queue_len;
+
+    return UNLIKELY(own != CONF_INFINITY_U32) && durable_enforced_queue_len(ds->session) != own;
+}
+
 bool durable_queue_prepare(struct durable_session *ds)
 {
     const struct conf_zone *zone = ds->session->zone;

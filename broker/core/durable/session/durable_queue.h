@@ -18,6 +18,8 @@ struct durable_session;
 /* Applies the settings of the session's zone, and drops the oldest messages beyond the length. False: it waits for a cursor,
  * and nothing may be sent yet. */
 MUST_USE bool durable_queue_prepare(struct durable_session *ds);
+/* The zone has a length that this node does not apply yet: in a cluster, all nodes must be known to agree. */
+bool durable_queue_awaits_limit(const struct durable_session *ds);
 /* After durable_queue_prepare(), in a zone with priorities. False: it waits for a cursor. */
 MUST_USE bool durable_queue_send_by_priority(struct durable_session *ds);
 /* For cursor_reschedule(). It may move the cursor past messages that a limit has removed from the log. */
