@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "broker/lib/base/os/container.h"
 #include "storage/db/db_handle.h"
 #include "storage/db/disk_reserve.h"
 
@@ -66,9 +67,21 @@ bool compaction_lag_lacks_room(struct db *db, const struct disk_reserve *reserve
     return lags && reserve && level0_bytes(db) > disk_reserve_account(reserve).room_bytes && !has_background_error(db);
 }
 
+/* A compaction or a scan has all files of level 0 open at once, whatever max_open_files says. */
+static bool lacks_descriptors(struct db *db)
+{
+    unsigned files = 0;
+
+    for (unsigned i = 0; i < db->family_count; i++)
+        files += level0_files(db, i);
+    return files >= container_reserved_descriptors() / 4 && most_level0_files(db) >= LEVEL0_LAGS_FILES &&
+           !has_background_error(db);
+}
+
 void compaction_lag_wait(struct db *db, const struct disk_reserve *reserve)
 {
-    for (unsigned waited_ms = 0; waited_ms < compaction_lag_ms(db) || compaction_lag_lacks_room(db, reserve);
+    for (unsigned waited_ms = 0;
+         waited_ms < compaction_lag_ms(db) || compaction_lag_lacks_room(db, reserve) || lacks_descriptors(db);
          waited_ms += POLL_MS)
         (void)usleep(POLL_MS * 1000);
 }

@@ -6,7 +6,8 @@
  * With db_options.spreads_stalls it blocks only at a higher limit. In between, the writer waits here before it adds a file.
  *
  * A compaction needs free space for all files of level 0. So a small volume keeps the default, and the writer waits for the whole
- * compaction when a copy of those files would not fit above the disk reserve.
+ * compaction when a copy of those files would not fit above the disk reserve, or when they would need more than their share of the
+ * reserved file descriptors.
  *
  * Threads    any.
  */

@@ -10,6 +10,7 @@
  */
 #include "broker/admin/http/http_server.h"
 
+#include <errno.h>
 #include <event2/buffer.h>
 #include <event2/bufferevent_ssl.h>
 #include <event2/event.h>
@@ -27,6 +28,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mailbox.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/base/os/container.h"
 #include "broker/lib/base/os/thread.h"
 #include "broker/lib/base/thread_pool.h"
 
@@ -593,14 +595,30 @@ static struct bufferevent *make_bev(struct http_listener *l, evutil_socket_t fd)
     return bev;
 }
 
+/* Out of descriptors: the socket would stay readable and the thread spin. The tick lets it try again. */
+static void on_accept_failed(struct evconnlistener *socket, void *arg)
+{
+    const struct http_listener *l = arg;
+
+    log_limited(LOG_ERROR, NULL, "http_accept_failed name=%s reason=\"%s\"", l->options.name, strerror(errno));
+    (void)evconnlistener_disable(socket);
+}
+
 static void on_accept(struct evconnlistener *socket, evutil_socket_t fd, struct sockaddr *address, int len, void *arg)
 {
     struct http_listener   *l = arg;
-    struct bufferevent     *bev = make_bev(l, fd);
+    struct bufferevent     *bev;
     struct http_connection *c;
     struct sockaddr_storage peer = { 0 };
     int                     one = 1;
 
+    if (!l->options.local && container_descriptor_is_reserved(fd, FOR_HTTP_CLIENT)) {
+        (void)close(fd);
+        errno = EMFILE;
+        on_accept_failed(socket, l);
+        return;
+    }
+    bev = make_bev(l, fd);
     if (!bev) {
         (void)close(fd);
         return;
@@ -620,15 +638,6 @@ static void on_accept(struct evconnlistener *socket, evutil_socket_t fd, struct 
         (void)evconnlistener_disable(socket);
     bufferevent_setcb(bev, on_read, on_written, on_event, c);
     next_request(c);
-}
-
-/* Out of descriptors: the socket would stay readable and the thread spin. The tick lets it try again. */
-static void on_accept_failed(struct evconnlistener *socket, void *arg)
-{
-    const struct http_listener *l = arg;
-
-    log_limited(LOG_ERROR, NULL, "http_accept_failed name=%s reason=\"%s\"", l->options.name, strerror(errno));
-    (void)evconnlistener_disable(socket);
 }
 
 static void on_tick(evutil_socket_t fd, short events, void *arg)

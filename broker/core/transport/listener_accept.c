@@ -7,7 +7,6 @@
 #include "broker/core/transport/listener_parts.h"
 
 #include <errno.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "broker/core/limits/limiter.h"
@@ -266,17 +265,6 @@ static void on_resume(evutil_socket_t fd, short events, void *arg)
     (void)event_add(&s->accept_event, NULL);
 }
 
-/* Descriptors are given out from the lowest: from this one on they are the node's own. The log ends the process when it cannot
- * open its next file. */
-static rlim_t first_own_descriptor(void)
-{
-    struct rlimit limit;
-
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur == RLIM_INFINITY)
-        return RLIM_INFINITY;
-    return limit.rlim_cur - container_reserved_descriptors();
-}
-
 /* True: go on with the next one. */
 static bool accept_failed(struct listening_socket *s, int error)
 {
@@ -302,7 +290,6 @@ static void on_accept(evutil_socket_t listening, short events, void *arg)
 {
     struct listening_socket *s = arg;
     struct listener       *l = s->listener;
-    rlim_t                 own = first_own_descriptor();
 
     (void)events;
     worker_awake(s->worker);
@@ -320,7 +307,7 @@ static void on_accept(evutil_socket_t listening, short events, void *arg)
             return;
         }
         fd = accept4(listening, (struct sockaddr *)&peer, &peer_len, SOCK_NONBLOCK | SOCK_CLOEXEC);
-        if (fd >= 0 && (rlim_t)fd >= own) {
+        if (fd >= 0 && container_descriptor_is_reserved(fd, FOR_MQTT_CLIENT)) {
             (void)close(fd);
             fd = -1;
             errno = EMFILE;

@@ -176,7 +176,7 @@ def test_the_words_emqx_users_type(word, tmp_path):
 
 def test_workers_with_tables_of_their_own_have_more_descriptors_than_one_process_may(client_id):
     with Broker("node.workers = 4\nnode.private_fd_tables = true") as b, contextlib.ExitStack() as stack:
-        most = len(os.listdir(f"/proc/{b.pid}/fd")) + 150
+        most = len(os.listdir(f"/proc/{b.pid}/fd")) + 250
         resource.prlimit(b.pid, resource.RLIMIT_NOFILE, (most, most))
 
         def connected(name):

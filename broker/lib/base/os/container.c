@@ -233,10 +233,27 @@ size_t container_memory_share(unsigned parts, uint64_t most)
     return clamp_to_size(min_u64(whole / parts, most));
 }
 
-unsigned container_reserved_descriptors(void)
+static uint64_t descriptor_limit(void)
 {
     struct rlimit limit = { .rlim_cur = RLIM_INFINITY };
 
     (void)getrlimit(RLIMIT_NOFILE, &limit);
-    return (unsigned)min_u64(limit.rlim_cur / 8, 4096);
+    return limit.rlim_cur;
+}
+
+static unsigned reserved_of(uint64_t limit)
+{
+    return (unsigned)min_u64(max_u64(limit / 8, 384), min_u64(limit / 8 * 3, 4096));
+}
+
+unsigned container_reserved_descriptors(void)
+{
+    return reserved_of(descriptor_limit());
+}
+
+bool container_descriptor_is_reserved(int fd, enum descriptor_user user)
+{
+    uint64_t limit = descriptor_limit();
+
+    return (uint64_t)fd >= limit - reserved_of(limit) / 4 * (user == FOR_HTTP_CLIENT ? 3 : 4);
 }

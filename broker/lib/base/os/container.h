@@ -29,6 +29,10 @@ size_t container_memory_share(unsigned parts, uint64_t most);
 /* From now on container_memory_share() divides at most so many bytes. Buffers that exist keep their size. */
 void container_limit_shares(uint64_t bytes);
 
-/* The file descriptors that no client gets: an eighth of RLIMIT_NOFILE, but at most 4,096. Each of the two databases may keep a
- * quarter of them open. */
+/* The file descriptors that no MQTT client gets: an eighth of RLIMIT_NOFILE, from 384 to 4,096, but at most three eighths. A quarter
+ * each is for the tables of the two databases, for the node's other files, and for the connections of operators. */
 unsigned container_reserved_descriptors(void);
+
+enum descriptor_user : uint8_t { FOR_MQTT_CLIENT, FOR_HTTP_CLIENT };
+/* Descriptors are given out from the lowest, so the highest are the reserved ones. The caller closes such a connection. */
+bool container_descriptor_is_reserved(int fd, enum descriptor_user user);
