@@ -145,7 +145,7 @@ static bool rests(const struct member *m, uint64_t now_ms)
 static bool may_free_space(const struct consensus *c, const struct member *m, uint64_t now_ms)
 {
     return group_log_bytes(m->group) > 0 && now_ms - m->checkpoint_ms >= SHORT_OF_SPACE_MS &&
-           disk_reserve_is_short(c->config.reserve);
+           disk_reserve_wants_space_back(c->config.reserve);
 }
 
 /* A single broker goes on after damage to its log. A ban or a user must therefore not stay in the log alone, however small it is. */

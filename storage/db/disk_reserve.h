@@ -15,7 +15,7 @@
  * A node that may withdraw counts up to a quarter, so that it still refuses publishers before it becomes critical.
  *
  * Backlogs of links and actions stop earlier, at a headroom above the reserve: half of it, and at most 256 MiB. The headroom
- * stays for sessions, retained messages and the queues whose receivers keep up.
+ * stays for sessions, retained messages and the queues whose receivers keep up. give_way.h says who yields before that.
  *
  * A copy of a shard claims its space before it begins, and what it has claimed counts as used. A copy that only replaces rows may
  * use the upper part of the reserve. Below half of it the volume is *critical*. The node then withdraws from its cluster
@@ -30,6 +30,7 @@
 
 #include "broker/lib/base/base.h"
 #include "broker/lib/base/os/disk_failure.h"
+#include "storage/db/give_way.h"
 
 struct disk_space {
     uint64_t total_bytes;
@@ -47,6 +48,16 @@ struct disk_reserve_options {
 };
 
 typedef uint64_t disk_scratch_fn(void *arg);
+
+/* The queues that outgrow their default limits while there is room. */
+enum elastic_queues : uint8_t { ELASTIC_SITES, ELASTIC_EDGE_NODE, ELASTIC_KINDS };
+
+/* Data that can give way. What has been deleted stays on the volume for some seconds, and is counted for so long. */
+struct disk_holding {
+    atomic_ullong bytes;
+    atomic_ullong peak_bytes;
+    uint64_t      peak_until_ms;
+};
 
 struct disk_reserve {
     struct disk_reserve_options _options;
@@ -77,6 +88,14 @@ struct disk_reserve {
     atomic_bool                 _was_short;
     atomic_bool                 _frees_early;
     atomic_bool                 _is_due_to_free; /* the next poll begins a short period, whatever the room */
+    struct disk_holding         _discardable[DISCARDABLE_KINDS];
+    struct disk_holding         _excess[ELASTIC_KINDS];
+    atomic_ullong               _discardable_max[DISCARDABLE_KINDS];
+    atomic_ullong               _awaited;
+    atomic_bool                 _limits_queues;
+    atomic_bool                 _awaits_deleted; /* data has given way, and its space is needed */
+    struct give_way             _answer;         /* of the last check */
+    uint64_t                    _limits_queues_until_ms;
     uint64_t                    _short_until_ms;
     bool                        _asked;
     uint64_t                    _next_ms;
@@ -106,12 +125,12 @@ enum disk_level { DISK_FINE, DISK_AT_HEADROOM, DISK_AT_RESERVE, DISK_CRITICAL };
 /* As of the last check, in bytes. */
 struct disk_account {
     uint64_t free_bytes;
-    uint64_t room_bytes;      /* above the reserve, and not promised */
-    uint64_t shortfall_bytes; /* to be freed so that backlogs can go on for a while */
+    uint64_t room_bytes;      /* above the reserve, and not promised; discardable data counts as room */
+    uint64_t shortfall_bytes; /* give_way.drop_bytes */
     uint64_t small_bytes;     /* a backlog below this size may use the headroom */
     uint64_t near_bytes;      /* with more room than this, nothing is stopped or dropped */
     uint64_t lendable_bytes;  /* of the headroom, for offline sessions if no link or action needs it */
-    uint64_t held_bytes;      /* by the applied state: disk_reserve_set_held() */
+    uint64_t held_bytes;      /* by the applied state, without discardable data: disk_reserve_set_held() */
     enum disk_level level;
 };
 struct disk_account disk_reserve_account(const struct disk_reserve *r);
@@ -138,7 +157,7 @@ void disk_reserve_set_log_debt(struct disk_reserve *r, uint64_t bytes);
 enum disk_copy {
     DISK_COPY_ADDS,     /* it stays: it must fit above the reserve */
     DISK_COPY_REPLACES, /* it is temporary, or takes the place of as much */
-    DISK_COPY_OPTIONAL, /* a transferred file, a backup or an export: it must fit above the headroom */
+    DISK_COPY_OPTIONAL, /* a transferred file, a backup or an export: step 2 of give_way.h */
 };
 
 /* The account of `r` if the existing file or folder is on its volume, and else NULL. */
@@ -148,11 +167,27 @@ MUST_USE bool disk_reserve_fits(struct disk_reserve *r, enum disk_copy kind, uin
 /* If the bytes fit, they are promised until they are released: when they have been written, or never will be. */
 MUST_USE bool disk_reserve_claim(struct disk_reserve *r, enum disk_copy kind, uint64_t bytes);
 void          disk_reserve_release(struct disk_reserve *r, uint64_t bytes);
+/* Whether an optional copy fits. If only discardable data is in its way, it waits up to half a minute for that to go. */
+MUST_USE bool disk_reserve_await_room(struct disk_reserve *r, uint64_t bytes);
 /* The size of the last copy of a shard that did not fit since the previous call; 0: there was none. */
 uint64_t disk_reserve_take_refused_copy(struct disk_reserve *r);
 
 /* The headroom is reached, or was some seconds ago, or a peer is at its reserve: whatever nobody needs is to be freed now. NULL: never. */
 bool disk_reserve_is_short(const struct disk_reserve *r);
+/* The volume is short, or needs the space of data that has given way: checkpoints and compactions are to hurry. NULL: never. */
+bool disk_reserve_wants_space_back(const struct disk_reserve *r);
+
+/* Notes that all data of this kind now takes `held_bytes` of the volume, and returns how much it may take; UINT64_MAX before the
+ * first check. The holder calls it once a second, and removes its oldest data down to the limit. */
+uint64_t disk_reserve_discardable_limit(struct disk_reserve *r, enum discardable kind, uint64_t held_bytes);
+/* Once a second: what the queues of this kind hold beyond their default limits. */
+void disk_reserve_note_excess(struct disk_reserve *r, enum elastic_queues kind, uint64_t bytes);
+
+/* Elastic queues are to keep to their default limits now. */
+static inline bool disk_reserve_limits_queues(const struct disk_reserve *r)
+{
+    return atomic_load_explicit(&r->_limits_queues, memory_order_relaxed);
+}
 
 static inline bool disk_reserve_is_low(const struct disk_reserve *r)
 {

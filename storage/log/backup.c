@@ -298,7 +298,8 @@ static enum status fill_if_there_is_room(const struct backup_source *from, const
     if (st != ST_OK)
         return st;
     if (account && (disk_reserve_account(account).level == DISK_CRITICAL ||
-                    (bytes > 0 && !disk_reserve_claim(account, DISK_COPY_OPTIONAL, bytes)))) {
+                    (bytes > 0 && !(disk_reserve_await_room(account, bytes) &&
+                                    disk_reserve_claim(account, DISK_COPY_OPTIONAL, bytes))))) {
         log_error(NULL, "backup_refused path=%s reason=\"it would use up the disk reserve; choose another volume\"",
                   folder);
         return ST_IO;

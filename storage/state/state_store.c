@@ -93,7 +93,7 @@ static bool is_reclaim_due(const struct state_store *s)
     enum { EVERY_MS = 60000 };
 
     return !s->stopping &&
-           (disk_reserve_is_short(s->db->reserve) || clock_monotonic_ms() - s->reclaimed_ms >= EVERY_MS);
+           (disk_reserve_wants_space_back(s->db->reserve) || clock_monotonic_ms() - s->reclaimed_ms >= EVERY_MS);
 }
 
 /* Checkpoints free what was made among smaller things that stay: filters, sessions. When none has come for a while, what

@@ -250,17 +250,81 @@ static void test_a_larger_reserve_does_not_make_the_volume_critical(void **state
     assert_int_equal(disk_reserve_account(&r).level, DISK_CRITICAL);
 }
 
-static void test_files_and_backups_leave_the_headroom_free(void **state)
+/* A short volume drops messages until it has the headroom and up to 160 MiB more. */
+static void test_files_and_backups_stop_before_the_volume_is_short(void **state)
 {
     struct disk_reserve r = watched(10);
 
     (void)state;
-    assert_false(low_with(&r, GIB_MIB + 256 + 100));
+    assert_false(low_with(&r, GIB_MIB + 256 + 160 + 100));
     assert_true(disk_reserve_claim(&r, DISK_COPY_OPTIONAL, 60 * MIB));
     assert_false(disk_reserve_claim(&r, DISK_COPY_OPTIONAL, 60 * MIB));
     assert_int_equal(disk_reserve_take_refused_copy(&r), 0);
     disk_reserve_release(&r, 60 * MIB);
     assert_true(disk_reserve_fits(&r, DISK_COPY_OPTIONAL, 60 * MIB));
+}
+
+static void poll_with(struct disk_reserve *r, uint64_t free_mib, uint64_t now_s)
+{
+    volume.space.free_bytes = free_mib * MIB;
+    (void)disk_reserve_poll(r, now_s * 1000);
+}
+
+static void test_discardable_data_is_room_until_its_space_is_back(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    assert_true(disk_reserve_discardable_limit(&r, DISCARDABLE_RULE_INPUTS, 500 * MIB) == UINT64_MAX);
+    disk_reserve_set_held(&r, 600 * MIB);
+    assert_int_equal(disk_reserve_account(&r).held_bytes, 100 * MIB);
+    poll_with(&r, GIB_MIB + 100, 1);
+    assert_false(disk_reserve_wants_space_back(&r));
+    assert_int_equal(disk_reserve_discardable_limit(&r, DISCARDABLE_RULE_INPUTS, 0), 0);
+    poll_with(&r, GIB_MIB + 100, 2);
+    assert_true(disk_reserve_wants_space_back(&r));
+    assert_false(disk_reserve_is_short(&r) || disk_reserve_stops_backlog(&r, UINT64_MAX));
+    poll_with(&r, GIB_MIB + 100, 17); /* the space has not come back */
+    assert_true(disk_reserve_is_short(&r));
+}
+
+/* The holder gives way as soon as a copy has waited. */
+static bool ask_and_discard(void *arg, const char *path, struct disk_space *out)
+{
+    if (volume.asked == 2)
+        volume.space.free_bytes += (uint64_t)500 * MIB;
+    return ask(arg, path, out);
+}
+
+static void test_a_copy_waits_only_for_discardable_data(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    volume.space.free_bytes = (uint64_t)(GIB_MIB + 416) * MIB;
+    (void)disk_reserve_discardable_limit(&r, DISCARDABLE_PARTS, 500 * MIB);
+    assert_false(disk_reserve_await_room(&r, 501 * MIB));
+    assert_int_equal(volume.asked, 2);
+    volume.asked = 0;
+    r._options.ask = ask_and_discard;
+    assert_true(disk_reserve_await_room(&r, 500 * MIB));
+}
+
+static void test_queues_keep_their_default_limits_for_a_while(void **state)
+{
+    struct disk_reserve r = watched(10);
+
+    (void)state;
+    poll_with(&r, GIB_MIB + 288, 1);
+    assert_false(disk_reserve_limits_queues(&r));
+    poll_with(&r, GIB_MIB + 287, 2);
+    poll_with(&r, 5 * GIB_MIB, 16);
+    assert_true(disk_reserve_limits_queues(&r));
+    poll_with(&r, 5 * GIB_MIB, 17);
+    assert_false(disk_reserve_limits_queues(&r));
+    disk_reserve_follow_cluster(&r, (struct disk_cluster_view){ .peer_is_low = true });
+    poll_with(&r, 5 * GIB_MIB, 18);
+    assert_true(disk_reserve_limits_queues(&r));
 }
 
 static void test_pending_checkpoints_make_a_low_volume_critical(void **state)
@@ -341,7 +405,10 @@ int main(void)
         CASE(test_the_second_half_of_the_reserve_is_told_apart),
         CASE(test_a_copy_claims_its_space_above_the_reserve),
         CASE(test_a_larger_reserve_does_not_make_the_volume_critical),
-        CASE(test_files_and_backups_leave_the_headroom_free),
+        CASE(test_files_and_backups_stop_before_the_volume_is_short),
+        CASE(test_discardable_data_is_room_until_its_space_is_back),
+        CASE(test_a_copy_waits_only_for_discardable_data),
+        CASE(test_queues_keep_their_default_limits_for_a_while),
         CASE(test_pending_checkpoints_make_a_low_volume_critical),
         CASE(test_a_follower_takes_between_two_checks_only_what_fits_twice),
         CASE(test_a_short_volume_is_asked_for_each_entry),
