@@ -14,6 +14,7 @@
 #include "bridge/rules/rule_loss.h"
 #include "bridge/rules/rule_parts.h"
 #include "bridge/rules/rule_slow.h"
+#include "bridge/rules/stateful/window_memory.h"
 #include "bridge/sql/schema/sparkplug_birth.h"
 #include "bridge/sql/stateful/engine.h"
 #include "broker/core/broker.h"
@@ -292,11 +293,11 @@ static void run_steps(struct bridge_replay *p)
 
 static void feed_tick(struct bridge_replay *p)
 {
+    uint64_t      max_bytes = window_memory_limit(p->set->conf->rule_engine.max_window_memory, engine_status(p->engine));
     struct buffer tick = { 0 };
 
-    input_begin_tick(
-        &tick, sql_shape(p->rule->sql),
-        &(struct input_tick){ .late_ms = p->late_ms, .max_bytes = p->set->conf->rule_engine.max_window_memory });
+    input_begin_tick(&tick, sql_shape(p->rule->sql),
+                     &(struct input_tick){ .late_ms = p->late_ms, .max_bytes = max_bytes });
     engine_feed(p->engine, buffer_view(&tick), p->stored_ms);
     buffer_fini(&tick);
 }

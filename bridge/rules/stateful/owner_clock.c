@@ -8,6 +8,7 @@
 #include "bridge/rules/feeds/feed_markers.h"
 #include "bridge/rules/feeds/feeds.h"
 #include "bridge/rules/stateful/owner_parts.h"
+#include "bridge/rules/stateful/window_memory.h"
 #include "broker/core/broker.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/alarm.h"
@@ -76,7 +77,8 @@ static struct input_tick settings_of(const struct owner *o)
 
     return (struct input_tick){ .running_since_ms = o->rule->input->loaded_ms,
                                 .late_ms = sql_late_ms(o->rule->sql),
-                                .max_bytes = o->set->conf->rule_engine.max_window_memory,
+                                .max_bytes = window_memory_limit(o->set->conf->rule_engine.max_window_memory,
+                                                                 engine_status(o->engine)),
                                 .lacks = is_partial ? LACK_ONE_NODE : 0,
                                 .has_device_clocks = true,
                                 .follows_sole_site = keys_follow_their_site(o) };
