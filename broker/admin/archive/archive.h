@@ -22,7 +22,7 @@
  *   {"delayed":{"due_at":1766003600000,"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
  *   {"will":{"clientid":"c","expiry":7200,"delay":8,"topic":"x/1","payload":"...","props":"...","qos":1,"retain":false}}
  *   {"end":{"rows":9,"retained":1,"sessions":1,"messages":1,"group_messages":1,"delayed":1,"wills":1,"action_records":2,
- *       "federation_messages":2,"omitted":[0,0,0,0,0,0]}}
+ *       "federation_messages":2,"omitted":[0,0,0,0,0,0,0]}}
  *
  * "format" is that of the store (storage/db/node_file.h), because rows and records are copied as they are.
  *
@@ -30,6 +30,8 @@
  * digest of session_owner.h. The last three kinds come after all sessions, because they are published to them. "omitted" counts
  * by enum archive_omission what the node had and the archive has not. An archive of release 0.1 has none of these.
  * "username" is the proved name of the session's last client, and "origin" an enum filter_origin. Both are new in 0.7.0.
+ *
+ * A payload that several backlogs hold is written once (shared_payloads.h).
  *
  * A message has "default_expiry":true if its expiry comes from mqtt.message_expiry_interval.
  *
@@ -80,6 +82,7 @@ enum archive_omission {
     OMITTED_PACKET_IDS,
     OMITTED_DELAYED,
     OMITTED_FILES,
+    OMITTED_DROPPED,
     ARCHIVE_OMISSIONS,
 };
 

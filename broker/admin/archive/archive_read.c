@@ -9,6 +9,7 @@
 #include "broker/admin/archive/archive_federation.h"
 #include "broker/admin/archive/archive_queues.h"
 #include "broker/admin/archive/import_batch.h"
+#include "broker/admin/archive/shared_payloads.h"
 #include "broker/admin/import/import_session.h"
 #include "broker/core/broker.h"
 #include "broker/core/delayed/delayed_list.h"
@@ -44,6 +45,7 @@ struct reader {
     char                  *line;
     size_t                 room;
     unsigned long          number;
+    struct payload_reader  payloads;
     struct archive_counts  counts;
     struct inside_client  *client;
     struct import_batch   *messages;   /* gathered */
@@ -69,6 +71,7 @@ static enum status damaged(const struct reader *r, const char *why)
 /* ST_NOT_FOUND: the end. */
 static enum status next_line(struct reader *r, json_t **out)
 {
+    off_t   offset = ftello(r->file);
     ssize_t len = getline(&r->line, &r->room, r->file);
 
     if (len < 0 && !ferror(r->file))
@@ -79,7 +82,12 @@ static enum status next_line(struct reader *r, json_t **out)
     }
     r->number++;
     *out = json_loadb(r->line, (size_t)len, JSON_REJECT_DUPLICATES, NULL);
-    return *out ? ST_OK : damaged(r, "not a JSON object");
+    if (!*out)
+        return damaged(r, "not a JSON object");
+    if (shared_payloads_unpack(&r->payloads, fileno(r->file), (struct line_place){ offset, (size_t)len }, *out))
+        return ST_OK;
+    json_decref(*out);
+    return damaged(r, "no earlier line has the payload_id that same_payload names");
 }
 
 /* ---- planning: the whole file is checked ---- */
@@ -851,6 +859,7 @@ static void reader_free(struct reader *r)
     json_decref(r->skipped);
     json_decref(r->groups);
     buffer_fini(&r->delayed);
+    payload_reader_fini(&r->payloads);
     free(r);
 }
 

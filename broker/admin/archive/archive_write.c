@@ -14,6 +14,8 @@
 #include "broker/admin/archive/archive_collections.h"
 #include "broker/admin/archive/archive_federation.h"
 #include "broker/admin/archive/archive_queues.h"
+#include "broker/admin/archive/drop_count.h"
+#include "broker/admin/archive/shared_payloads.h"
 #include "broker/admin/queries/ask.h"
 #include "broker/admin/routing/base64_json.h"
 #include "broker/admin/settings/settings.h"
@@ -46,6 +48,7 @@
 #include "conf/settings/cluster_file.h"
 
 enum { IDS_AT_ONCE = 64 };    /* sessions copied by a worker in one go */
+constexpr unsigned SHARED_PAYLOADS_FORMAT = 8;
 
 struct writer {
     struct broker         *broker;
@@ -59,6 +62,8 @@ struct writer {
     FILE                  *delayed;          /* the same */
     struct archive_selection selection;
     struct disk_reserve   *account;          /* NULL: the file is on another volume than the store */
+    struct payload_writer  payloads;
+    bool                   shares_payloads;
     off_t                  unchecked_from;
     bool                   lacks_room;
     bool                   failed;
@@ -80,13 +85,15 @@ static void check_room(struct writer *w, FILE *file, off_t *unchecked_from)
     if (at - *unchecked_from < MIB)
         return;
     *unchecked_from = at;
-    w->lacks_room |= !disk_reserve_fits(w->account, DISK_COPY_OPTIONAL, MIB);
+    w->lacks_room |= !disk_reserve_await_room(w->account, MIB);
     w->failed |= w->lacks_room;
 }
 
 /* Takes the line over. */
 static void put_line(struct writer *w, json_t *line)
 {
+    if (w->shares_payloads)
+        shared_payloads_pack(&w->payloads, line);
     check_room(w, w->file, &w->unchecked_from);
     w->failed |= w->lacks_room || !line || json_dumpf(line, w->file, JSON_COMPACT) != 0 || fputc('\n', w->file) == EOF;
     json_decref(line);
@@ -733,6 +740,8 @@ static const char *const omission_texts[ARCHIVE_OMISSIONS] = {
     [OMITTED_PACKET_IDS] = "packet identifiers of large QoS 2 messages in flight (they are sent again as new messages)",
     [OMITTED_DELAYED] = "delayed messages that are kept in memory only, or are large and stored on another node",
     [OMITTED_FILES] = "unfinished uploads and files that wait for their export (`ctl data backup` has them)",
+    [OMITTED_DROPPED] =
+        "messages that limits dropped on this node during the export (those that it had read before are included)",
 };
 
 void archive_describe(const struct archive_counts *n, struct buffer *out)
@@ -759,6 +768,7 @@ json_t *archive_omissions(const struct archive_counts *n)
         [OMITTED_LOCAL_QUEUES] = "local_queues", [OMITTED_LIVE_WILLS] = "live_wills",
         [OMITTED_UNRELEASED] = "qos2_receipts",      [OMITTED_PACKET_IDS] = "packet_ids",
         [OMITTED_DELAYED] = "delayed_messages",  [OMITTED_FILES] = "file_transfers",
+        [OMITTED_DROPPED] = "dropped_meanwhile",
     };
     json_t *list = json_array();
 
@@ -774,7 +784,9 @@ static enum status write_all(struct writer *w)
 {
     bool     with_sessions = !w->selection.root_keys && !w->selection.table_sets;
     unsigned format = w->broker->state->disk->format;
+    uint64_t dropped_before = drop_count_total(), dropped;
 
+    w->shares_payloads = format >= SHARED_PAYLOADS_FORMAT;
     put_line(w, json_pack("{s:s, s:i, s:s, s:s, s:I, s:o}", "archive", "mainspring", "format", (int)format, "node", w->broker->node_name,
                           "version", broker_version, "created_at", (json_int_t)clock_unix_ms(), "site",
                           json_sprintf("%016llx", (unsigned long long)w->broker->state->disk->node.site)));
@@ -805,9 +817,13 @@ static enum status write_all(struct writer *w)
     write_put_aside(w, w->wills, "will", w->counts->wills);
     json_decref(w->group_names);
     json_decref(w->will_owners);
+    payload_writer_fini(&w->payloads);
     w->is_incomplete |= format != w->broker->state->disk->format; /* the first line would name too old a format */
-    if (with_sessions)
+    if (with_sessions) {
+        dropped = drop_count_total();
+        w->counts->omitted[OMITTED_DROPPED] = (unsigned long)(dropped - min_u64(dropped, dropped_before));
         w->counts->omitted[OMITTED_FILES] = ft_catalog_count_unexported();
+    }
     write_end(w);
     if (fflush(w->file) != 0 || fsync(fileno(w->file)) != 0)
         w->failed = true;

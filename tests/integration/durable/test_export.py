@@ -87,10 +87,12 @@ def test_sessions_that_are_read_together_keep_their_own_filters_and_messages(tmp
     lines = [json.loads(line) for line in (tmp_path / "archive").open()]
     assert ({line["session"]["clientid"]: sorted(s["topic"] for s in line["session"]["subscriptions"]) for line in lines if "session" in line} ==
             {name: sorted(topics) for name, topics in filters.items()})
-    exported = {topic: [] for topic in sent}
+    exported, shared = {topic: [] for topic in sent}, {}
     for message in (line["message"] for line in lines if "message" in line):
         assert message["topic"] in filters[message["clientid"]]
-        exported[message["topic"]].append(base64.b64decode(message["payload"]))
+        payload = shared[message["same_payload"]] if "same_payload" in message else message["payload"]
+        shared[message.get("payload_id")] = payload
+        exported[message["topic"]].append(base64.b64decode(payload))
     assert exported == sent
 
 
