@@ -1,6 +1,7 @@
 /* backlog_scan.c - see backlog_scan.h. */
 #include "storage/shard/backlog_scan.h"
 
+#include "storage/shard/collection/collections.h"
 #include "storage/shard/collection/last_values.h"
 #include "storage/shard/shard_state.h"
 #include "storage/shard/stored.h"
@@ -120,6 +121,7 @@ bool backlog_of_filter(struct shard *s, uint64_t fid, struct filter_backlog *out
                                     .messages =
                                         filter_is_last_value(f) ? collection_message_count(s, f) : f->head - f->floor,
                                     .oldest_ms = oldest_ms_of(s, f),
+                                    .job_done_ms = f->is_collection ? collection_index_of(f)->done_ms : 0,
                                     .is_collection = f->is_collection,
                                     .is_read_here = f->watchers > 0,
                                     .is_qos0 = !(filter_wants(f) & WANTS_QOS12) };

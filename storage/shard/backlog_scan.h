@@ -23,6 +23,7 @@ struct filter_backlog {
     uint64_t           bytes;
     uint64_t           messages;
     uint64_t           oldest_ms;     /* store time; too late by at most the interval of checkpoints */
+    uint64_t           job_done_ms;   /* of a queue: store time of the last acknowledgement, on any node; 0: unknown */
     bool               is_collection; /* a stream or a queue */
     bool               is_read_here;
     bool               is_qos0; /* no subscription has a higher QoS */

@@ -124,7 +124,7 @@ void limits_find_old_of(struct shard *s, uint64_t fid, uint64_t before_ms, limit
 {
     struct filter *f = filters_find(&s->filters, fid);
 
-    if (has_old(f, before_ms))
+    if (f && f->head > f->floor && !filter_is_last_value(f))
         look_at(s, f, before_ms, fn, arg);
 }
 

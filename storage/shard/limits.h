@@ -18,7 +18,7 @@ typedef void limits_trim_fn(void *arg, const struct trim_item *item);
 /* Looks at some of the filters, all of them within a few calls, or more where there are many, and names those with messages
  * that came before before_ms (UTC). */
 void limits_find_old(struct shard *s, uint64_t before_ms, limits_trim_fn *fn, void *arg);
-/* The same for one filter. */
+/* The same for one filter, which may also be that of a regular stream or queue. */
 void limits_find_old_of(struct shard *s, uint64_t fid, uint64_t before_ms, limits_trim_fn *fn, void *arg);
 /* The same for the filters that no worker of this node reads. *at is where the last call has stopped; 0 at first. */
 void limits_find_old_unwatched(struct shard *s, size_t *at, uint64_t before_ms, limits_trim_fn *fn, void *arg);

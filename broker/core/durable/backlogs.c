@@ -9,6 +9,7 @@
 #include "broker/core/durable/drops/stored_cursor.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/offline_watch.h"
+#include "broker/core/durable/stream/collection.h"
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -20,6 +21,7 @@
 #include "storage/shard/backlog_scan.h"
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/limits.h"
+#include "storage/shard/trim_gain.h"
 
 enum {
     LISTED_MAX = 32,
@@ -30,6 +32,8 @@ enum {
     OWNER_SUBSCRIPTIONS_MAX = 16,
     ROOM_EVERY_MS = 3000, /* the last drop has been applied and checkpointed by then */
     ROOM_ALARM_MS = 60000,
+    VAIN_SEARCH_PAUSE_MS = 10000,
+    QUEUE_UNREAD_MS = 60000,
     OLD_AFTER_SURVEYS = 5, /* after a stall or a start, shards first have to learn what has been read */
     OLD_UPDATE_SURVEYS = 60,
 };
@@ -40,6 +44,7 @@ struct backlog {
     uint64_t fid, part_bytes; /* of its largest part, which is in `shard` */
     uint16_t shard;
     bool     is_collection, is_read_here, is_qos0;
+    bool     stays;           /* a stream or queue that does not give way */
     char    *client_id; /* of the holder that is furthest behind, an offline one if there is one; NULL: unknown */
     uint64_t position; /* of that holder */
     unsigned offline_holders, connected_holders; /* that the bounded search has found */
@@ -52,6 +57,7 @@ struct backlogs {
     struct backlog      listed[LISTED_MAX];
     unsigned            count;
     atomic_ullong       made_room_ms; /* monotonic; 0: not lately */
+    uint64_t            search_at_ms; /* the state thread's, monotonic: of the next search among all filters */
     atomic_bool         guards_gateway, is_crowded;
     uint64_t            protected_ms; /* the state thread's: of the last survey */
     uint64_t            oldest_ms;    /* the state thread's: of all backlogs; UINT64_MAX: there is none */
@@ -151,7 +157,7 @@ static void find_owner(const struct durable *d, struct backlog *x)
     x->client_id = NULL;
     x->offline_holders = x->connected_holders = 0;
     x->searched_ms = clock_monotonic_ms();
-    if (!shard_bounds(d->shards[x->shard], x->fid, &floor, &head))
+    if (x->is_collection || !shard_bounds(d->shards[x->shard], x->fid, &floor, &head))
         return;
     for (unsigned i = 0; i < OWNER_SHARDS_MAX && backlog_reader_shard(d->shards[x->shard], x->fid, i, &c); i++) {
         struct owner_search search = { .backlog = x, .middle = floor + (head - floor + 1) / 2 };
@@ -201,6 +207,16 @@ static struct backlog *entry_for(struct backlogs *b, const struct filter_backlog
     return x;
 }
 
+/* Readers on other nodes show only in the progress of a queue. */
+static bool collection_stays(const struct durable *d, const struct filter_backlog *part)
+{
+    struct collection *c = collection_find_text(d->broker, part->name.text);
+    bool               gives_way = c && c->gives_way;
+
+    collection_unref(c);
+    return !gives_way || part->is_read_here || part->job_done_ms + QUEUE_UNREAD_MS > store_clock_ms();
+}
+
 static void add_largest(struct backlogs *b, uint16_t t)
 {
     for (unsigned i = 0; i < BACKLOG_SCAN_KEPT; i++) {
@@ -219,7 +235,8 @@ static void add_largest(struct backlogs *b, uint16_t t)
             x->shard = t;
         }
         x->is_collection = part.is_collection;
-        x->is_qos0 = part.is_qos0;
+        x->stays |= part.is_collection && collection_stays(b->durable, &part);
+        x->is_qos0 = part.is_qos0 && !part.is_collection;
         x->is_read_here |= part.is_read_here;
     }
 }
@@ -308,7 +325,7 @@ static void report_old_backlog(const struct backlogs *b, struct backlog x)
 static bool is_offline(const struct backlog *x)
 {
     if (x->is_collection)
-        return false;
+        return !x->stays;
     if (x->offline_holders + x->connected_holders == 0)
         return !x->is_read_here;
     return x->client_id ? x->offline_holders > 0 : x->connected_holders == 0;
@@ -364,7 +381,7 @@ void backlogs_survey(struct backlogs *b, uint64_t retention_ms, uint64_t protect
     for (struct backlog *x = b->listed; x < b->listed + b->count; x++) {
         x->bytes = x->part_bytes = x->messages = 0;
         x->oldest_ms = UINT64_MAX;
-        x->is_read_here = false;
+        x->is_read_here = x->stays = false;
     }
     for (uint16_t t = 0; t < d->placement.shards; t++) {
         if (!durable_has(d, t))
@@ -385,8 +402,12 @@ void backlogs_survey(struct backlogs *b, uint64_t retention_ms, uint64_t protect
     set_gauge(METRIC_DURABLE_BACKLOG_AGE_SECONDS, age_s(oldest_ms));
     b->protected_ms = protected_ms;
     b->oldest_ms = oldest_ms;
-    for (const struct backlog *x = b->listed; x < b->listed + b->count; x++)
+    for (const struct backlog *x = b->listed; x < b->listed + b->count; x++) {
         b->oldest_ms = min_u64(b->oldest_ms, x->oldest_ms); /* also of shards that are led elsewhere */
+        if (x->is_collection && !x->stays && protected_ms != UINT64_MAX && x->oldest_ms < oldest.oldest_ms &&
+            cluster_leads(d->cluster, x->shard))
+            oldest = (struct backlog){ .oldest_ms = x->oldest_ms, .fid = x->fid, .shard = x->shard, .is_collection = true };
+    }
     watch_age(b, oldest, is_disk_at_risk(b) ? min_u64(retention_ms, protected_ms) : retention_ms);
     if (b->made_room_ms && clock_monotonic_ms() - b->made_room_ms >= ROOM_ALARM_MS) {
         b->made_room_ms = 0;
@@ -494,28 +515,6 @@ bool backlogs_shed_qos0(const struct backlogs *b)
            (b->is_crowded || (disk_reserve_is_short(reserve) && disk_reserve_account(reserve).shortfall_bytes > 0));
 }
 
-/* The largest offline backlog; on a gateway, those of QoS 0 subscriptions go first. NULL: there is none that would make room. */
-static const struct backlog *backlog_to_trim(struct backlogs *b)
-{
-    uint64_t              small_bytes = disk_reserve_account(&b->durable->disk->reserve).small_bytes;
-    const struct backlog *chosen = NULL;
-
-    if (b->guards_gateway && !b->is_crowded)
-        return NULL;
-    (void)pthread_mutex_lock(&b->lock);
-    for (struct backlog *x = b->listed; x < b->listed + b->count; x++) {
-        bool goes_first = b->guards_gateway && x->is_qos0 && x->bytes > small_bytes;
-
-        if (x->is_collection || (chosen && (chosen->is_qos0 || !goes_first)))
-            continue;
-        find_owner(b->durable, x);
-        if (is_offline(x))
-            chosen = x;
-    }
-    (void)pthread_mutex_unlock(&b->lock);
-    return chosen;
-}
-
 static void copy_trim(void *to, const struct trim_item *item)
 {
     *(struct trim_item *)to = *item;
@@ -525,7 +524,7 @@ static void raise_dropping_alarm(struct backlogs *b, const char *filter, const c
 {
     b->made_room_ms = clock_monotonic_ms();
     (void)alarm_activate("disk_dropping", json_pack("{s:s?, s:s?}", "filter", filter, "clientid", client_id),
-                         "the disk is nearly full, and the oldest messages of offline or stuck sessions are dropped, first "
+                         "the disk is nearly full, and the oldest messages of absent or stuck readers are dropped, first "
                          "those of %.80s%s%.80s",
                          filter, client_id ? " of client " : "", client_id ? client_id : "");
 }
@@ -536,11 +535,20 @@ struct trim_output {
     void    *arg;
     uint64_t before_ms; /* store time: later messages stay; UINT64_MAX: none must */
     uint16_t shard;     /* of trim_whole() */
+    bool     has_spared; /* trim_whole() has left old messages, because they would free nothing */
 };
 
-/* Names the oldest messages of the backlog, at most about `bytes`, and returns their size. A trim names an ordinal, so nodes that make
- * room at the same time do not drop twice as much. */
-static uint64_t trim_backlog(const struct trim_output *out, const struct backlog *x, uint64_t bytes)
+/* Without isolate, a stuck session gives way in the end. */
+static bool keeps_its_messages(void *output, const struct filter_backlog *other)
+{
+    const struct trim_output *out = output;
+
+    return other->is_collection ? collection_stays(out->backlogs->durable, other) : out->before_ms == UINT64_MAX;
+}
+
+/* Names the oldest messages of the backlog, at most about `bytes`, and returns how much that frees. A trim names an ordinal, so nodes
+ * that make room at the same time do not drop twice as much. */
+static uint64_t trim_backlog(struct trim_output *out, const struct backlog *x, uint64_t bytes)
 {
     const struct durable *d = out->backlogs->durable;
     uint64_t              trimmed = 0;
@@ -549,6 +557,7 @@ static uint64_t trim_backlog(const struct trim_output *out, const struct backlog
         for (unsigned i = 0; durable_has(d, t) && i < BACKLOG_SCAN_KEPT; i++) {
             uint64_t              fid = out->backlogs->scans[t].largest[i], floor, head;
             struct filter_backlog part;
+            struct trim_gain      gain;
             struct trim_item      item = { 0 }, old = { .n = out->before_ms == UINT64_MAX ? UINT64_MAX : 0 };
 
             if (!backlog_of_filter(d->shards[t], fid, &part) || !view_eq_str(part.name.text, x->filter) ||
@@ -557,10 +566,12 @@ static uint64_t trim_backlog(const struct trim_output *out, const struct backlog
             if (out->before_ms != UINT64_MAX)
                 limits_find_old_of(d->shards[t], fid, out->before_ms, copy_trim, &old);
             limits_find_share(d->shards[t], fid, (double)bytes / (double)(x->bytes + 1), copy_trim, &item);
-            item.n = min_u64(item.n, old.n);
+            gain = trim_gain_of(d->shards[t], fid, old.n, keeps_its_messages, out);
+            item.n = min_u64(item.n, gain.last);
             if (item.n <= floor)
                 continue;
-            trimmed += max_u64(part.bytes / part.messages, 1) * (item.n - floor);
+            trimmed +=
+                1 + (uint64_t)((double)part.bytes / (double)part.messages * (double)(item.n - floor) * gain.share);
             out->fn(out->arg, t, &item);
         }
     }
@@ -569,28 +580,41 @@ static uint64_t trim_backlog(const struct trim_output *out, const struct backlog
     return trimmed;
 }
 
-static uint64_t bytes_due(const struct backlogs *b)
+/* Up to half of the largest backlog of the absent that frees room. False: there is none. */
+static bool trim_largest(struct trim_output *out, uint64_t bytes, bool only_qos0)
 {
-    return clock_monotonic_ms() - b->made_room_ms >= ROOM_EVERY_MS ? bytes_to_drop(b) : 0;
+    struct backlogs *b = out->backlogs;
+    uint64_t         small_bytes = disk_reserve_account(&b->durable->disk->reserve).small_bytes;
+    bool             has_trimmed = false;
+
+    (void)pthread_mutex_lock(&b->lock);
+    for (struct backlog *x = b->listed; x < b->listed + b->count && !has_trimmed; x++) {
+        if (x->stays || (only_qos0 && (!x->is_qos0 || x->bytes <= small_bytes)))
+            continue;
+        find_owner(b->durable, x);
+        has_trimmed = is_offline(x) && trim_backlog(out, x, min_u64(bytes, x->bytes / 2)) > 0;
+    }
+    (void)pthread_mutex_unlock(&b->lock);
+    return has_trimmed;
 }
 
-void backlogs_make_room(struct backlogs *b, void (*fn)(void *arg, uint16_t shard, const struct trim_item *item),
-                        void            *arg)
+/* On a gateway, the backlogs of QoS 0 subscriptions go first. */
+static void trim_any_age(struct trim_output *out, uint64_t bytes)
 {
-    uint64_t              bytes = bytes_due(b);
-    const struct backlog *x = bytes > 0 ? backlog_to_trim(b) : NULL;
+    const struct backlogs *b = out->backlogs;
 
-    if (x)
-        (void)trim_backlog(&(struct trim_output){ b, fn, arg, UINT64_MAX, 0 }, x, min_u64(bytes, x->bytes / 2));
+    if (!b->guards_gateway || (b->is_crowded && !trim_largest(out, bytes, true)))
+        (void)trim_largest(out, bytes, false);
 }
 
 /* The list knows better whether a backlog is read, also on another node. */
 static void trim_whole(void *output, const struct trim_item *old)
 {
-    const struct trim_output *out = output;
-    struct backlogs          *b = out->backlogs;
-    struct filter_backlog     part;
-    char                     *filter;
+    struct trim_output   *out = output;
+    struct backlogs      *b = out->backlogs;
+    struct filter_backlog part;
+    uint64_t              last;
+    char                 *filter;
 
     if (!backlog_of_filter(b->durable->shards[out->shard], old->fid, &part))
         return;
@@ -598,21 +622,25 @@ static void trim_whole(void *output, const struct trim_item *old)
         if (view_eq_str(part.name.text, x->filter) && !is_offline(x))
             return;
     }
-    out->fn(out->arg, out->shard, &(struct trim_item){ .fid = old->fid, .n = old->n, .reason = TRIM_QUOTA });
+    last = trim_gain_of(b->durable->shards[out->shard], old->fid, old->n, keeps_its_messages, out).last;
+    out->has_spared |= last == 0;
+    if (last == 0)
+        return;
+    out->fn(out->arg, out->shard, &(struct trim_item){ .fid = old->fid, .n = last, .reason = TRIM_QUOTA });
     filter = mem_strndup(part.name.text);
     raise_dropping_alarm(b, filter, NULL);
     free(filter);
 }
 
-/* Trims the listed backlogs of offline sessions, or those of connected ones. Returns the size of what goes. */
-static uint64_t trim_listed(const struct trim_output *out, uint64_t bytes, bool of_offline)
+/* Trims the listed backlogs of the absent, or those of connected sessions. Returns how much that frees. */
+static uint64_t trim_listed(struct trim_output *out, uint64_t bytes, bool of_offline)
 {
     struct backlogs *b = out->backlogs;
     uint64_t         trimmed = 0;
 
     (void)pthread_mutex_lock(&b->lock);
     for (struct backlog *x = b->listed; x < b->listed + b->count && trimmed < bytes; x++) {
-        if (x->is_collection || x->oldest_ms >= out->before_ms)
+        if (x->stays || x->oldest_ms >= out->before_ms)
             continue;
         find_owner(b->durable, x);
         if (is_offline(x) == of_offline)
@@ -622,24 +650,49 @@ static uint64_t trim_listed(const struct trim_output *out, uint64_t bytes, bool 
     return trimmed;
 }
 
-void backlogs_yield_old(struct backlogs *b, void (*fn)(void *arg, uint16_t shard, const struct trim_item *item),
-                        void            *arg)
+/* A fleet of forgotten devices has more backlogs than the list, each of them small. The search reads from each of them. */
+static void trim_unlisted(struct trim_output *out)
 {
+    struct backlogs      *b = out->backlogs;
     const struct durable *d = b->durable;
-    uint64_t              now_ms = store_clock_ms(), bytes = bytes_due(b), last_trim_ms = b->made_room_ms, trimmed;
-    struct trim_output    out = { b, fn, arg, now_ms - min_u64(now_ms, b->protected_ms), 0 };
+
+    if (clock_monotonic_ms() < b->search_at_ms)
+        return;
+    for (out->shard = 0; out->shard < d->placement.shards; out->shard++) {
+        if (durable_has(d, out->shard))
+            limits_find_old_unwatched(d->shards[out->shard], &b->scans[out->shard].old_at, out->before_ms, trim_whole,
+                                      out);
+    }
+    if (out->has_spared)
+        b->search_at_ms = clock_monotonic_ms() + VAIN_SEARCH_PAUSE_MS;
+}
+
+static void trim_old(struct trim_output *out, uint64_t bytes)
+{
+    uint64_t last_trim_ms = out->backlogs->made_room_ms;
+
+    if (trim_listed(out, bytes, true) < bytes / 2)
+        trim_unlisted(out);
+    if (out->backlogs->made_room_ms == last_trim_ms) /* a stuck subscriber must not stop the publishers either */
+        (void)trim_listed(out, bytes, false);
+}
+
+void backlogs_make_room(struct backlogs *b, bool isolates,
+                        void (*fn)(void *arg, uint16_t shard, const struct trim_item *item), void *arg)
+{
+    uint64_t           now_ms = store_clock_ms();
+    uint64_t           bytes = clock_monotonic_ms() - b->made_room_ms >= ROOM_EVERY_MS ? bytes_to_drop(b) : 0;
+    struct trim_output out = { .backlogs = b,
+                               .fn = fn,
+                               .arg = arg,
+                               .before_ms = isolates ? UINT64_MAX : now_ms - min_u64(now_ms, b->protected_ms) };
 
     if (bytes == 0 || out.before_ms == 0)
         return;
-    trimmed = trim_listed(&out, bytes, true);
-    /* A fleet of forgotten devices has more backlogs than the list, each of them small. */
-    for (; trimmed < bytes / 2 && out.shard < d->placement.shards; out.shard++) {
-        if (durable_has(d, out.shard))
-            limits_find_old_unwatched(d->shards[out.shard], &b->scans[out.shard].old_at, out.before_ms, trim_whole,
-                                      &out);
-    }
-    if (b->made_room_ms == last_trim_ms) /* a stuck subscriber must not stop the publishers either */
-        (void)trim_listed(&out, bytes, false);
+    if (isolates)
+        trim_any_age(&out, bytes);
+    else
+        trim_old(&out, bytes);
 }
 
 bool backlogs_have_made_room(const struct backlogs *b)

@@ -4,7 +4,7 @@
  *
  * A backlog is what one topic filter keeps, over all shards. Streams and queues are listed too.
  *
- * Threads    survey, guard_gateway, make_room, yield_old: the state thread. The rest: any.
+ * Threads    survey, guard_gateway, make_room: the state thread. The rest: any.
  */
 #include <jansson.h>
 
@@ -31,14 +31,12 @@ void backlogs_survey(struct backlogs *b, uint64_t retention_ms, uint64_t protect
 void backlogs_guard_gateway(struct backlogs *b, bool is_on, bool has_queues);
 /* QoS 0 is not to be stored for offline sessions now. */
 bool backlogs_shed_qos0(const struct backlogs *b);
-/* For durable_sessions.overflow = isolate, after a survey. If the volume is short of space, names the oldest messages of the largest
- * offline backlog; `fn` gets the shard before each item. */
-void backlogs_make_room(struct backlogs *b, void (*fn)(void *arg, uint16_t shard, const struct trim_item *item),
-                        void            *arg);
-/* The same without `isolate`, for messages beyond the protected age. The largest backlogs go first, and only as far as needed. */
-void backlogs_yield_old(struct backlogs *b, void (*fn)(void *arg, uint16_t shard, const struct trim_item *item),
-                        void            *arg);
-/* One of them has made room within the last minute. */
+/* Step 4 of storage/db/give_way.h, after a survey. If the volume is short, names the oldest messages of the largest backlogs of the
+ * absent, as far as that frees room; `fn` gets the shard before each item. The absent are offline sessions, and unread streams and
+ * queues that a subscription created. Without `isolates`, messages within the protected age stay. */
+void backlogs_make_room(struct backlogs *b, bool isolates,
+                        void (*fn)(void *arg, uint16_t shard, const struct trim_item *item), void *arg);
+/* It has made room within the last minute. */
 bool backlogs_have_made_room(const struct backlogs *b);
 
 /* A new array, largest first, of { filter, bytes, messages, age_s, [clientid, connected], [other_offline_clients] }. */

@@ -237,12 +237,9 @@ static void look_at_volume(struct limits_round *r)
         return;
     backlogs_survey(d->backlogs, r->retention_ms, r->protected_ms);
     backlogs_guard_gateway(d->backlogs, r->makes_room && r->is_gateway, r->has_queues);
-    if (!disk_reserve_is_short(&d->disk->reserve))
+    if (!disk_reserve_wants_space_back(&d->disk->reserve))
         return;
-    if (r->makes_room)
-        backlogs_make_room(d->backlogs, put_trim_in_shard, r);
-    else
-        backlogs_yield_old(d->backlogs, put_trim_in_shard, r);
+    backlogs_make_room(d->backlogs, r->makes_room, put_trim_in_shard, r);
     for (uint16_t t = 0; t < d->placement.shards; t++)
         r->shards[t].needs_entry = durable_has(d, t) && (!d->membership || cluster_leader(d->cluster, t) != 0) &&
                                    shard_has_garbage(d->shards[t]);

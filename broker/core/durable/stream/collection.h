@@ -47,6 +47,7 @@ struct collection {
     struct view             filter;
     struct view             text; /* of its indexes (collection_command.h) */
     struct collection_rules rules;
+    bool                    gives_way; /* a subscription created it without a written retention, and nobody has edited it */
     char                   *key_expression;
     struct variform        *key;              /* NULL: the key is the client ID */
     uint64_t                read_max_unacked; /* streams */

@@ -27,6 +27,7 @@
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 
 #define OLD_STREAM_PREFIX "$s/"
@@ -375,6 +376,8 @@ void collection_filter_provide(struct session *s, const struct asked_collection 
                              .username =
                                  s->connection ? mem_strndup(client_info_shown_name(s->connection->client)) : NULL };
     node_init(&p->link);
+    if (p->wanted && !node_state_all_know(w->broker->state, LINK_FEATURE_0_9))
+        p->wanted->gives_way = false;
     if (c)
         ensure(p, w, c);
     else if (p->wanted && begin_creation(w, p))

@@ -18,6 +18,7 @@
     "message.from message.topic message.payload message.qos message.timestamp message.id message.flags.retain "        \
     "message.flags.dup message.headers.username message.headers.peerhost message.headers.peername "                    \
     "message.headers.client_attrs.* message.headers.properties.*"
+#define GIVES_WAY_FIELD "gives_way" /* only in rows and exports, from feature level 18 on */
 #define COMMON_FIELDS "name topic_filter is_lastvalue key_expression data_retention_period limits "
 #define VERBATIM_QUEUE_FIELDS                                                                                           \
     "consumer_max_inactive ping_interval local_max_inflight busy_session_retry_interval stream_max_buffer_size "       \
@@ -319,14 +320,21 @@ json_t *collection_to_stored_json(const struct collection *c)
 
     if (c->rules.retention_ms == WEEK_MS)
         (void)json_object_set_new(o, "data_retention_period", json_string("7d"));
+    if (c->gives_way)
+        (void)json_object_set_new(o, GIVES_WAY_FIELD, json_true());
     return o;
 }
 
 struct collection *collection_from_stored_json(enum collection_kind kind, const json_t *fields, bool keeps_all,
                                                struct buffer *why)
 {
-    struct collection *c = collection_from_json(kind, fields, why);
+    json_t            *of_api = json_deep_copy(fields);
+    bool               gives_way = json_object_del(of_api, GIVES_WAY_FIELD) == 0;
+    struct collection *c = collection_from_json(kind, of_api, why);
 
+    json_decref(of_api);
+    if (c)
+        c->gives_way = gives_way;
     if (c && keeps_all && json_integer_value(json_object_get(fields, "data_retention_period")) == WEEK_MS)
         c->rules.retention_ms = default_retention_ms(c);
     return c;
@@ -384,6 +392,8 @@ static struct collection *from_template(const struct conf *conf, enum collection
         (void)json_object_set_new(fields, "topic_filter", json_stringn(filter.p, filter.len));
         (void)json_object_set_new(fields, "is_lastvalue", json_boolean(is_lastvalue));
         c = collection_from_request(conf, kind, NULL, fields, why);
+        if (c)
+            c->gives_way = !is_lastvalue && !json_object_get(fields, "data_retention_period");
     } else {
         buffer_printf(why, "must be false or an object");
     }

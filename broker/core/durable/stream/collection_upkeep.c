@@ -347,7 +347,7 @@ void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, bool
 {
     static const char *const reasons[TRIM_REASONS] = {
         [TRIM_RETENTION] = "its retention period",
-        [TRIM_QUOTA] = "durable.storage_quota",
+        [TRIM_QUOTA] = "durable.storage_quota or a short disk",
         [TRIM_QUEUE_FULL] = "its limits",
     };
     uint64_t now_ms = clock_monotonic_ms(), hash = hash_view(text);
