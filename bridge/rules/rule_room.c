@@ -60,19 +60,18 @@ static unsigned find_rooms(struct worker *w, const struct publish_request *r, co
     return rooms;
 }
 
-/* An action gets the records of one publisher in order, so none may overtake a message that waits. */
 static void find_full_queues(struct worker *w, const struct publish_request *r, const struct message *m,
                              struct full_queues *found)
 {
-    bool     is_queue_full = sinks_hold_back() || slow_rules_are_full() || r->overtakes;
-    unsigned refusing = ROOM_BIT(SINK_REFUSES) | (r->overtakes ? ROOM_BIT(SINK_HAS_ROOM) : 0), rooms;
+    bool     is_queue_full = sinks_hold_back() || slow_rules_are_full();
+    unsigned rooms;
 
     if (LIKELY(!is_queue_full && !(rules_want(EVENT_MESSAGE_PUBLISH) && publish_disk_is_full(w))))
         return;
-    rooms = find_rooms(w, r, m, refusing | ROOM_BIT(SINK_IS_ISOLATED));
+    rooms = find_rooms(w, r, m, ROOM_BIT(SINK_REFUSES) | ROOM_BIT(SINK_IS_ISOLATED));
     if (rooms)
         found->cause = is_queue_full ? DROPPED_QUEUE_FULL : DROPPED_DISK_RESERVE;
-    found->must_refuse |= (rooms & refusing) != 0;
+    found->must_refuse |= (rooms & ROOM_BIT(SINK_REFUSES)) != 0;
 }
 
 static void find_open_queue(struct worker *w, const struct publish_request *r, const struct message *m, bool *found)

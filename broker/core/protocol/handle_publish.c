@@ -61,11 +61,6 @@ static bool follows_waiting(const struct connection *c, const struct incoming *i
     return !in->retried && c->extra && c->extra->waits && c->extra->waits->publishes;
 }
 
-static bool overtakes_waiting(const struct connection *c, const struct incoming *in)
-{
-    return in->p.qos > 0 && follows_waiting(c, in);
-}
-
 /* MQTT 3 has no reason codes, so its PUBACK and PUBREC always promise the message. */
 static bool cannot_be_refused(const struct connection *c, const struct publish *p)
 {
@@ -287,7 +282,6 @@ static struct publish_outcome publish(struct connection *c, const struct incomin
         .taken = in->taken,
         .is_retry = in->retried != NULL,
         .screening = in->screening,
-        .overtakes = overtakes_waiting(c, in),
         .dup = p->dup,
         .packet_id = p->qos ? p->packet_id : 0,
         .client_qos = p->qos,

@@ -17,7 +17,6 @@
 enum {
     WAITING_MAX_BYTES = 256 * KIB, /* of one connection; above it the connection is not read */
     WAITING_TIGHT_BYTES = 4 * KIB, /* the same while memory is tight */
-    HELD_ACKS_MAX = 4096,          /* behind a waiting packet; above it every further packet waits too */
     OWN_RATE_RETRY_MS = 10,        /* at least */
     POLL_MIN_MS = 50,              /* of shared rates; at most twice that */
     POLLED_PER_MS = 10,            /* so many waiting connections make the interval 1 ms longer */
@@ -147,7 +146,7 @@ void waiting_publish_add(struct connection *c, const struct waiting_publish *w, 
 }
 
 /* Some MQTT 3 clients send an unacknowledged packet again on the same connection. One acknowledgement answers all copies. That
- * includes a packet that has passed the waiting ones, and whose PUBACK is queued behind theirs. */
+ * includes a packet that does not wait itself, but whose PUBACK is still queued. */
 bool waiting_publishes_include(const struct connection *c, const struct publish *p)
 {
     const struct disk_waits *waits = c->extra->waits;
@@ -165,14 +164,11 @@ bool waiting_publishes_include(const struct connection *c, const struct publish 
     return false;
 }
 
-/* The receipt of a QoS 2 message could expire while its PUBREC is held up. A topic keeps its order [MQTT-4.6.0-5]. */
+/* A later message may depend on an earlier one of another topic, as "apply" does on a recipe. */
 enum drop_reason waiting_publishes_block(const struct connection *c, const struct publish *p)
 {
-    const struct disk_waits *waits = c->extra->waits;
-    bool                     must_not_pass = p->qos == 2 || waits->acks.count >= HELD_ACKS_MAX;
-
-    for (const struct waiting_publish *w = waits->publishes->first; w; w = w->_next) {
-        if (w->cause == DROPPED_QUOTA_EXCEEDED || (p->qos > 0 && (must_not_pass || view_eq(w->topic, p->topic))))
+    for (const struct waiting_publish *w = c->extra->waits->publishes->first; w; w = w->_next) {
+        if (p->qos > 0 || w->cause == DROPPED_QUOTA_EXCEEDED)
             return w->cause;
     }
     return DROPPED_UNSPECIFIED;

@@ -5,7 +5,7 @@
  * MQTT 3 cannot refuse a message at QoS 1 or 2, and with compat = "5.8" a listener's rates refuse nothing. The packet is copied
  * and tried again, and its acknowledgement keeps its place in the ack queue [MQTT-4.6.0-2]. The connection is still read, so
  * PINGREQ, acknowledgements and DISCONNECT are handled, and a resend is recognized. At a rate or quota all later messages wait
- * too; otherwise those of other topics pass. Only a client that ignores the missing acknowledgements is no longer read, until the
+ * too; otherwise only those of QoS 0 pass. Only a client that ignores the missing acknowledgements is no longer read, until the
  * copies have been published. The waiting connections of a worker take turns, one message each. A packet is authorized again at its
  * turn if its client's access may have changed since.
  *

@@ -50,17 +50,17 @@ def test_backpressure_refuses_for_everybody_except_at_qos_0(broker):
     assert [broker.metric("http:strict", name) for name in ("queuing", "dropped.queue_full")] == [1, 1]
 
 
-def test_a_waiting_mqtt_3_client_is_served_and_gets_its_acknowledgements_in_order(broker):
+def test_a_waiting_mqtt_3_client_is_served_and_only_its_qos_0_passes(broker):
     with client(broker, "old", "commands", version=4) as old, client(broker, "panel", "local/#", qos=2) as panel:
-        old.send_bytes(publish("waiting/t", b"1", 1, 1, 4), publish("local/a", b"passes", 1, 2, 4), publish("waiting/t", b"1", 1, 1, 4, dup=True),
-                       publish("waiting/t", b"2", 2, 3, 4), publish("roomy/t", b"in order", 1, 4, 4), publish("local/b", b"passes too", 0, None, 4))
-        assert {panel.message().payload for _ in range(2)} == {b"passes", b"passes too"}
+        old.send_bytes(publish("waiting/t", b"1", 1, 1, 4), publish("local/a", b"waits", 1, 2, 4), publish("waiting/t", b"1", 1, 1, 4, dup=True),
+                       publish("waiting/t", b"2", 2, 3, 4), publish("roomy/t", b"in order", 1, 4, 4), publish("local/b", b"passes", 0, None, 4))
+        assert panel.message().payload == b"passes"
         panel.publish("commands", b"stop", 1)
         assert old.message().payload == b"stop" and old.drain() == []
         panel.subscribe("waiting/t", 1)    # now the message has a receiver
         broker.advance_clock(1)
         assert [(ack.type, ack.packet_id) for ack in (old.recv_packet() for _ in range(4))] == [(PUBACK, 1), (PUBACK, 2), (PUBREC, 3), (PUBACK, 4)]
-        assert [panel.message().payload for _ in range(2)] == [b"1", b"2"] and panel.drain() == []
+        assert [panel.message().payload for _ in range(3)] == [b"1", b"waits", b"2"] and panel.drain() == []
     assert [broker.metric("http:waiting", name) for name in ("dropped.queue_full", "held_back")] == [2, 1]
 
 

@@ -138,12 +138,15 @@ def test_a_disconnect_behind_waiting_messages_prevents_the_will():
         assert waiting(b) == 0
 
 
-def test_a_resend_arrives_once_although_it_has_passed_a_waiting_message():
-    with started("delayed.max_delayed_messages = 1") as b, client(b) as press, client(b, "plc", 4) as plc:
+def test_a_message_of_another_topic_waits_behind_a_waiting_one_and_its_resend_arrives_once():
+    with started("delayed.max_delayed_messages = 1") as b, client(b, keepalive=0) as press, client(b, "plc", 4, keepalive=0) as plc:
         press.subscribe("start")
         plc.publish("$delayed/999/a", b"", 1)
         plc.send_bytes(publish("$delayed/999/a", b"", 1, 7), publish("start", b"", 1, 8), publish("start", b"", 1, 8, dup=True))
-        assert plc.drain() == [] and [m.topic for m in messages(press, 1)] == ["start"]
+        assert plc.drain() == []
+        silent(press)
+        b.advance_clock(1000)
+        assert [m.topic for m in messages(press, 1)] == ["start"] and [plc.recv_packet().packet_id for _ in range(2)] == [7, 8]
         silent(press)
 
 
