@@ -44,6 +44,7 @@ void log_channels_init(struct log_channels *all)
     *all = (struct log_channels){ 0 };
     list_init(&all->filled);
     list_init(&all->delayed);
+    list_init(&all->held);
 }
 
 struct log_channel *log_channel_new(struct worker *w, struct log_channels *all, uint16_t shard)
@@ -54,7 +55,6 @@ struct log_channel *log_channel_new(struct worker *w, struct log_channels *all, 
     ch->all = all;
     ch->shard = shard;
     node_init(&ch->filled);
-    list_init(&ch->held);
     return ch;
 }
 
@@ -642,12 +642,19 @@ void log_channels_flush(struct log_channels *all)
         flush(NODE_OWNER(n, struct log_channel, filled));
 }
 
+/* An item that waits for an upload has no batch yet, so its own number stands in, with this bit. */
+constexpr uint64_t HELD_ITEM = UINT64_C(1) << 63;
+
 uint64_t log_channel_newest(const struct log_channel *ch)
 {
-    return ch->number;
+    return log_channel_holds_item(ch, ch->last_held) ? HELD_ITEM | ch->last_held : ch->number;
 }
 
 bool log_channel_is_stored(const struct log_channel *ch, uint64_t number)
 {
+    if (number & HELD_ITEM && log_channel_holds_item(ch, number & ~HELD_ITEM))
+        return false;
+    if (number & HELD_ITEM)
+        number = ch->released;
     return ch->stored >= number && ch->refused != number;
 }

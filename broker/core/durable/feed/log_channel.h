@@ -52,6 +52,7 @@ struct log_publish {
 struct log_channels {
     struct list    filled;         /* those with a batch that nobody has looked at since */
     struct list    delayed;        /* those whose batch waits to share a sync (sync_pace.h) */
+    struct list    held;           /* items that wait for an upload, oldest first (log_channel_items.c) */
     size_t         bytes;          /* not answered yet: publishers are held above a limit */
     unsigned       under_way;      /* batches that are proposed, or offered for a round */
     uint64_t       last_arrival;   /* the newest stamp; in rounds, the highest number in the offer (arrival_order.h) */
@@ -91,7 +92,7 @@ void log_channel_accept(struct log_channel *ch);
 /* What was not proposed yet, and whose clients were sent away with it (durable_sessions.ack_timeout), goes: it comes again, each time one
  * more copy. */
 void log_channel_shed(struct log_channel *ch);
-/* For who adds without an acknowledgement and wants to know: what was added so far is on disk when the batch of this
- * number is. A payload that goes in parts comes later. */
+/* For who adds without an acknowledgement and wants to know: what was added so far is on disk when this
+ * number is, also a payload that goes in parts. */
 uint64_t      log_channel_newest(const struct log_channel *ch);
 MUST_USE bool log_channel_is_stored(const struct log_channel *ch, uint64_t number);

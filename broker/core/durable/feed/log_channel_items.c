@@ -44,18 +44,27 @@ bool log_channel_splits(const struct message *m)
     return m->payload_len > BLOB_PART_MAX || size_around(m) + m->payload_len > PROPOSAL_MAX;
 }
 
-/* ---- lane records whose payload goes ahead in parts ---- */
+/* ---- items whose payload goes ahead in parts, and those behind them ---- */
 
-/* An item that waits for the upload of its lane record's payload, or behind such an item. */
+/*
+ * What an item must not overtake; 0 or empty: none. A topic keeps its order, which also keeps a QoS 2 receipt behind the lane record
+ * that checks it. A stream does too, because of its high-water mark. A sender keeps its order across topics and shards, also if it
+ * has no connection that could be paused. Everything else passes an upload.
+ */
+struct item_order {
+    struct view topic;
+    uint64_t    stream, sender;
+};
+
 struct waiting_item {
-    struct node         link;       /* log_channel.held */
+    struct node         link;       /* log_channels.held */
     struct log_channel *channel;    /* NULL: it was freed during the upload */
+    uint64_t            number;     /* ascends in its channel */
     struct buffer       encoded;
-    struct view         topic;      /* in `encoded` */
-    uint64_t            stream;
+    struct item_order   order;      /* its topic is in `encoded` */
     struct batch_item   entry;
     struct message     *uploading;  /* one reference; NULL: it waits for earlier items only */
-    uint64_t            blob;
+    struct blob_ref     blob;       /* size 0: its payload is in `encoded` */
 };
 
 static void waiting_item_free(struct waiting_item *item)
@@ -64,27 +73,66 @@ static void waiting_item_free(struct waiting_item *item)
     free(item);
 }
 
-void log_channel_abandon_held(struct log_channel *ch)
+static void abandon_item(struct waiting_item *item)
 {
-    while (!list_empty(&ch->held)) {
-        struct waiting_item *item = NODE_OWNER(list_pop_front(&ch->held), struct waiting_item, link);
+    struct log_channel *ch = item->channel;
 
-        ch->all->bytes -= buffer_len(&item->encoded);
-        batch_item_abandon(&item->entry);
-        item->channel = NULL;
-        if (!item->uploading)
-            waiting_item_free(item);
-    }
+    list_remove(&item->link);
+    ch->all->bytes -= buffer_len(&item->encoded);
+    ch->released = ch->number;
+    if (item->entry.is_pending_qos0)
+        pending_qos0_remove(ch->worker->broker->durable->pending_qos0, ch->worker->index, ch->shard);
+    batch_item_abandon(&item->entry);
+    item->channel = nullptr;
+    if (!item->uploading)
+        waiting_item_free(item);
 }
 
-static struct view topic_of_item(const struct pub_item *item)
+static struct waiting_item *first_held_item(const struct log_channel *ch)
+{
+    LIST_FOREACH(n, &ch->all->held) {
+        if (NODE_OWNER(n, struct waiting_item, link)->channel == ch)
+            return NODE_OWNER(n, struct waiting_item, link);
+    }
+    return nullptr;
+}
+
+void log_channel_abandon_held(struct log_channel *ch)
+{
+    struct waiting_item *item;
+
+    while ((item = first_held_item(ch)) != nullptr)
+        abandon_item(item);
+}
+
+bool log_channel_holds_item(const struct log_channel *ch, uint64_t last)
+{
+    const struct waiting_item *item = first_held_item(ch);
+
+    return item && item->number <= last;
+}
+
+/* A site has several lanes, and its messages are those of many senders. */
+static uint64_t sender_of_message(const struct message *m, const struct log_publish *p)
+{
+    struct view name = message_sender_bytes(m);
+
+    if (m->publisher && !p->publisher)
+        return m->publisher;
+    return name.len > 0 ? hash_view(name) + p->publisher : 0;
+}
+
+/* `sender` is that of a message. A lane record names its own, and has no order across the shards of its peers. */
+static struct item_order order_of_item(const struct log_channel *ch, const struct pub_item *item, uint64_t sender)
 {
     struct cursor      c = cursor_of(item->lane_record);
     struct lane_record r;
 
     if (item->lanes.len == 0)
-        return item->message.topic;
-    return lane_record_next(&c, &r) ? r.topic : VIEW_NONE;
+        return (struct item_order){ item->message.topic, item->stream, sender };
+    if (!lane_record_next(&c, &r))
+        return (struct item_order){ .stream = item->stream };
+    return (struct item_order){ r.topic, item->stream, r.sender.len > 0 ? hash_view(r.sender) + 1 + ch->shard : 0 };
 }
 
 static struct pub_item decode_waiting(const struct waiting_item *waiting)
@@ -97,143 +145,129 @@ static struct pub_item decode_waiting(const struct waiting_item *waiting)
     return item;
 }
 
-static struct waiting_item *hold_item(struct log_channel *ch, const struct pub_item *item, struct batch_item entry)
+static struct waiting_item *hold_item(struct log_channel *ch, const struct pub_item *item, uint64_t sender,
+                                      struct batch_item entry)
 {
     struct waiting_item *waiting = mem_alloc(sizeof(*waiting));
     struct pub_item      copy;
 
-    *waiting = (struct waiting_item){ .channel = ch, .stream = item->stream, .entry = entry };
+    *waiting = (struct waiting_item){ .channel = ch, .number = ++ch->last_held, .entry = entry };
     pub_add(&waiting->encoded, item);
     copy = decode_waiting(waiting);
-    waiting->topic = topic_of_item(&copy);
+    waiting->order = order_of_item(ch, &copy, sender);
     ch->all->bytes += buffer_len(&waiting->encoded);
-    list_push_back(&ch->held, &waiting->link);
+    list_push_back(&ch->all->held, &waiting->link);
     return waiting;
 }
 
-/* A topic keeps its order, which also keeps a QoS 2 receipt behind the lane record that checks it. A stream does too, because of
- * its high-water mark. Everything else passes the upload. */
-static bool follows_held_item(struct log_channel *ch, const struct pub_item *item)
+/* Looks at the held items before `end`. */
+static bool follows_held_item(const struct log_channel *ch, struct item_order order, const struct node *end)
 {
-    struct view topic = topic_of_item(item);
+    for (struct node *n = ch->all->held.head.next; n != end; n = n->next) {
+        const struct waiting_item *earlier = NODE_OWNER(n, struct waiting_item, link);
 
-    LIST_FOREACH(n, &ch->held) {
-        const struct waiting_item *waiting = NODE_OWNER(n, struct waiting_item, link);
-
-        if ((item->stream && item->stream == waiting->stream) || (topic.len > 0 && view_eq(topic, waiting->topic)))
+        if (order.sender && order.sender == earlier->order.sender)
+            return true;
+        if (earlier->channel == ch && ((order.stream && order.stream == earlier->order.stream) ||
+                                       (order.topic.len > 0 && view_eq(order.topic, earlier->order.topic))))
             return true;
     }
     return false;
 }
 
-static void add_item(struct log_channel *ch, const struct pub_item *item, struct batch_item entry)
+static void add_item(struct log_channel *ch, const struct pub_item *item, uint64_t sender, struct batch_item entry)
 {
-    if (UNLIKELY(!list_empty(&ch->held)) && follows_held_item(ch, item))
-        (void)hold_item(ch, item, entry);
+    struct list *held = &ch->all->held;
+
+    if (UNLIKELY(!list_empty(held)) && follows_held_item(ch, order_of_item(ch, item, sender), &held->head))
+        (void)hold_item(ch, item, sender, entry);
     else
         log_channel_append(ch, item, entry);
 }
 
-static void release_item(struct log_channel *ch, struct waiting_item *waiting)
+static void release_item(struct waiting_item *waiting)
 {
-    struct pub_item    item = decode_waiting(waiting);
-    struct cursor      c = cursor_of(item.lane_record);
-    struct buffer      with_blob = { 0 };
-    struct lane_record r;
+    struct log_channel *ch = waiting->channel;
+    struct pub_item     item = decode_waiting(waiting);
+    struct cursor       c = cursor_of(item.lane_record);
+    struct buffer       with_blob = { 0 };
+    struct lane_record  r;
+    char                reference[BLOB_REF_MAX];
 
-    if (waiting->blob && lane_record_next(&c, &r)) {
-        r.blob = waiting->blob;
+    if (waiting->blob.size > 0 && item.lanes.len == 0) {
+        item.message.payload = blob_ref_put(waiting->blob, reference);
+        item.message.flags |= STORED_BLOB;
+    } else if (waiting->blob.size > 0 && lane_record_next(&c, &r)) {
+        r.blob = waiting->blob.blob;
         lane_record_put(&with_blob, &r);
         item.lane_record = buffer_view(&with_blob);
     }
+    list_remove(&waiting->link);
     ch->all->bytes -= buffer_len(&waiting->encoded);
     log_channel_append(ch, &item, waiting->entry);
+    ch->released = ch->number;
     buffer_fini(&with_blob);
     waiting_item_free(waiting);
 }
 
-static void on_lane_payload_uploaded(void *arg, struct worker *w, struct blob_ref blob)
+static void release_ready_items(struct list *held)
+{
+    for (struct node *n = held->head.next, *next; n != &held->head; n = next) {
+        struct waiting_item *waiting = NODE_OWNER(n, struct waiting_item, link);
+
+        next = n->next;
+        if (!waiting->uploading && !follows_held_item(waiting->channel, waiting->order, n))
+            release_item(waiting);
+    }
+}
+
+static void on_uploaded(void *arg, UNUSED struct worker *w, struct blob_ref blob)
 {
     struct waiting_item *waiting = arg;
     struct log_channel  *ch = waiting->channel;
 
-    (void)w;
+    blob.props_len = waiting->blob.props_len;
+    waiting->blob = blob;
     message_unref(waiting->uploading);
-    waiting->uploading = NULL;
-    waiting->blob = blob.blob;
-    if (!ch)
+    waiting->uploading = nullptr;
+    if (!ch) {
         waiting_item_free(waiting);
-    else if (blob.size == 0)    /* the node stops */
-        log_channel_abandon_held(ch);
-    while (ch && !list_empty(&ch->held) && !NODE_OWNER(ch->held.head.next, struct waiting_item, link)->uploading)
-        release_item(ch, NODE_OWNER(list_pop_front(&ch->held), struct waiting_item, link));
-}
-
-/* ---- payloads that go ahead in parts ---- */
-
-struct split_message {
-    struct log_channel *channel;    /* may be freed if the upload fails */
-    uint16_t            shard;
-    struct message     *message;
-    struct pub_item     item;       /* points into it, */
-    struct view         groups;     /* and here; owned */
-    char *sender; /* and here */
-    uint32_t            props_len;  /* of properties among the parts */
-    struct batch_item   entry;
-};
-
-static void add_uploaded(void *arg, struct worker *w, struct blob_ref blob)
-{
-    struct split_message *split = arg;
-    char                  room[BLOB_REF_MAX];
-
-    if (blob.size > 0) {
-        blob.props_len = split->props_len;
-        split->item.message.payload = blob_ref_put(blob, room);
-        split->item.message.flags |= STORED_BLOB;
-        split->entry.in_parts = true;
-        add_item(split->channel, &split->item, split->entry);
-    } else {
-        if (split->entry.is_pending_qos0)
-            pending_qos0_remove(w->broker->durable->pending_qos0, w->index, split->shard);
-        batch_item_abandon(&split->entry);
+        return;
     }
-    message_unref(split->message);
-    free((char *)(uintptr_t)split->groups.p);
-    free(split->sender);
-    free(split);
+    if (blob.size == 0 &&
+        decode_waiting(waiting).lanes.len > 0) /* the node stops, and no receipt may outlive its record */
+        log_channel_abandon_held(ch);
+    else if (blob.size == 0)
+        abandon_item(waiting);
+    release_ready_items(&ch->all->held);
 }
 
-static void upload(struct log_channel *ch, struct message *m, const struct log_publish *p, const struct pub_item *item,
+static void upload(struct log_channel *ch, struct message *m, const struct log_publish *p, struct pub_item item,
                    struct batch_item entry)
 {
-    struct split_message *split = mem_alloc(sizeof(*split));
-    struct view           bytes = message_payload(m);
+    uint64_t             stream = item.stream;
+    uint32_t             props_len = props_go_along(m) ? m->props_len : 0; /* they lie behind the payload */
+    struct waiting_item *waiting;
 
-    *split = (struct split_message){ .channel = ch,
-                                     .shard = ch->shard,
-                                     .message = message_ref(m),
-                                     .item = *item,
-                                     .groups = { mem_strndup(item->groups), item->groups.len },
-                                     .entry = entry };
-    split->item.groups = split->groups;
-    split->sender = mem_strndup(item->message.sender);
-    split->item.message.sender.p = split->sender;
-    if (item->stream) {    /* what follows overtakes it, so it has a high-water mark of its own */
-        split->item.stream = hash_mix(item->stream, 0x9e3779b97f4a7c15u + (uint16_t)item->position) | 1;
+    if (stream) {    /* what follows is stored even if this upload fails, so it has a high-water mark of its own */
+        item.stream = hash_mix(stream, 0x9e3779b97f4a7c15u + (uint16_t)item.position) | 1;
         ch->worker->replay.is_uploading = true;
     }
-    if (props_go_along(m)) {    /* they lie behind the payload */
-        split->props_len = m->props_len;
-        split->item.message.props = VIEW_NONE;
-        bytes.len += m->props_len;
-    }
-    log_upload_start(ch->worker, &(struct upload_options){ .shard = ch->shard,
-                                                           .sent_again = p->ack != NULL,
-                                                           .payload = bytes,
-                                                           .publisher = p->session ? p->session->connection : NULL,
-                                                           .done = add_uploaded,
-                                                           .arg = split });
+    item.message.payload = VIEW_NONE;
+    if (props_len > 0)
+        item.message.props = VIEW_NONE;
+    entry.in_parts = true;
+    waiting = hold_item(ch, &item, sender_of_message(m, p), entry);
+    waiting->order.stream = stream;
+    waiting->uploading = message_ref(m);
+    waiting->blob.props_len = props_len;
+    log_upload_start(ch->worker,
+                     &(struct upload_options){ .shard = ch->shard,
+                                               .sent_again = p->ack != NULL,
+                                               .payload = { message_payload(m).p, m->payload_len + props_len },
+                                               .publisher = p->session ? p->session->connection : NULL,
+                                               .done = on_uploaded,
+                                               .arg = waiting });
 }
 
 /* ---- a message ---- */
@@ -329,9 +363,9 @@ void log_channel_add(struct log_channel *ch, struct message *m, const struct log
         entry.retained = message_ref(p->retained);
     (void)sync_pace_set(pace_for_readers(ch->worker, m));
     if (UNLIKELY(!p->receipt_only && log_channel_splits(m)))
-        upload(ch, m, p, &item, entry);
+        upload(ch, m, p, item, entry);
     else
-        add_item(ch, &item, entry);
+        add_item(ch, &item, LIKELY(list_empty(&ch->all->held)) ? 0 : sender_of_message(m, p), entry);
     (void)sync_pace_set(pace);
 }
 
@@ -342,7 +376,7 @@ void log_channel_add_to_lanes(struct log_channel *ch, const struct pub_item *ite
     assert(item->lanes.len > 0);
     if (UNLIKELY(item->stream))
         result_mark(&marked, ch->shard);
-    add_item(ch, &marked, (struct batch_item){ .ack = ack });
+    add_item(ch, &marked, 0, (struct batch_item){ .ack = ack });
 }
 
 void log_channel_upload_to_lanes(struct log_channel *ch, const struct pub_item *item, struct pending_ack *ack,
@@ -356,11 +390,11 @@ void log_channel_upload_to_lanes(struct log_channel *ch, const struct pub_item *
         result_mark(&marked, ch->shard);
         ch->worker->replay.is_uploading = true;
     }
-    waiting = hold_item(ch, &marked, (struct batch_item){ .ack = ack, .in_parts = true });
+    waiting = hold_item(ch, &marked, 0, (struct batch_item){ .ack = ack, .in_parts = true });
     waiting->uploading = message_ref(m);
     log_upload_start(ch->worker, &(struct upload_options){ .shard = ch->shard,
                                                            .payload = message_payload(m),
                                                            .publisher = publisher,
-                                                           .done = on_lane_payload_uploaded,
+                                                           .done = on_uploaded,
                                                            .arg = waiting });
 }

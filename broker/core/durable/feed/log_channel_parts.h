@@ -58,7 +58,8 @@ struct log_channel {
     struct batch        *under_way;    /* oldest first */
     struct batch        *waiting;      /* oldest first; the last is being filled */
     struct batch        *last;
-    struct list          held;         /* struct waiting_item, oldest first */
+    uint64_t             last_held;    /* the number of its last item in log_channels.held */
+    uint64_t             released;     /* `number` after an item last left that list */
 };
 
 /* Encodes the item into the batch that is being filled, which takes over the references of `entry`. */
@@ -67,6 +68,8 @@ void log_channel_append(struct log_channel *ch, const struct pub_item *item, str
 void batch_item_abandon(const struct batch_item *item);
 /* The same for all items that wait for an upload. */
 void log_channel_abandon_held(struct log_channel *ch);
+/* Whether one of its items up to this number still waits for an upload. */
+bool log_channel_holds_item(const struct log_channel *ch, uint64_t last);
 
 /* The next flush looks at the channel. */
 void log_channel_mark_filled(struct log_channel *ch);

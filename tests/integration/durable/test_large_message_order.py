@@ -1,0 +1,44 @@
+"""A message that goes into the log in parts keeps its place, also if its sender has no connection that could be paused."""
+import pytest
+
+from support.mqtt.durable_steps import all_messages, come, subscribed
+from support.mqtt.mqtt_raw import publish
+from support.nodes.data_path import DataPath
+from support.nodes.federation_peers import client, retained
+
+SIZES = [900_000, 1, 2, 600_000, 3]
+RULE = """rule_engine.rules.copy { sql = "SELECT clientid, nth(2, tokens(topic, '/')) AS kind, payload FROM \\"in/+\\""
+    actions = [{ function = republish, args { topic = "out/${kind}", qos = 1, retain = true } }] }
+rule_engine.rules.split { sql = "FOREACH payload DO item.kind AS kind, item.text AS payload FROM \\"all\\""
+    actions = [{ function = republish, args { topic = "out/${kind}", qos = 1, retain = true } }] }
+mqtt.max_packet_size = 10MB, retainer.max_payload_size = 10MB, durable.shards = 4, node.workers = 1
+"""
+
+
+def by_rest(b, messages):
+    answer = b.api.post("/publish/bulk", [{"topic": f"out/{kind}", "payload": text, "qos": 1, "retain": True} for kind, text in messages])
+    assert answer.status == 200
+
+
+def by_rule(b, messages):
+    with client(b, "plc") as c:
+        c.send_bytes(*(publish(f"in/{kind}", text.encode(), 1, n + 1, 5) for n, (kind, text) in enumerate(messages)))
+        assert all((c.recv_packet().code or 0) < 0x80 for _ in messages)
+
+
+def by_one_run_of_a_rule(b, messages):
+    b.publish("plc", ("all", [{"kind": kind, "text": text} for kind, text in messages]))
+
+
+@pytest.mark.parametrize("send", [by_rest, by_rule, by_one_run_of_a_rule])
+def test_later_messages_of_its_topic_and_of_its_sender_wait_for_it(send):
+    messages = [("recipe", "x" * size) for size in SIZES] + [(f"apply{n}", "go") for n in range(6)]
+    with DataPath(RULE) as b:
+        subscribed(b, "oven", "out/#", 1)
+        send(b, messages)
+        b.kill9()
+        b.start()
+        with come(b, "oven") as oven:
+            got = all_messages(oven, len(messages))
+        assert [(m.topic, len(m.payload)) for m in got] == [(f"out/{kind}", len(text)) for kind, text in messages]
+        assert retained(b, "out/recipe") == {"out/recipe": b"xxx"}
