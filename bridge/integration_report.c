@@ -47,7 +47,7 @@ static json_t *settings_of(struct conduit *l)
 
 static void put_status(json_t *o, const struct integration_entry *e, const char *node)
 {
-    char        reason[200] = "";
+    char        reason[300] = "";
     const char *status = "disconnected";
     json_t     *why;
 

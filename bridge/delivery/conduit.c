@@ -246,7 +246,7 @@ void conduit_set_partial_failure(struct conduit *l, const char *why)
 
     (void)pthread_mutex_lock(&l->_lock);
     begins = why && !l->_partial[0];
-    (void)snprintf(l->_partial, sizeof(l->_partial), "%s%.180s", why ? "records wait: " : "", why ? why : "");
+    (void)snprintf(l->_partial, sizeof(l->_partial), "%s%.280s", why ? "records wait: " : "", why ? why : "");
     unicode_repair(l->_partial);
     (void)pthread_mutex_unlock(&l->_lock);
     if (begins)

@@ -112,7 +112,7 @@ struct conduit {
     enum conduit_state              _state;        /* GUARDED_BY(_lock) */
     char                         _reason[200];  /* GUARDED_BY(_lock) */
     char                         _stall[200];   /* GUARDED_BY(_lock); "": it is not stalled */
-    char                         _partial[200]; /* GUARDED_BY(_lock); why some records wait while it is connected */
+    char                         _partial[300]; /* GUARDED_BY(_lock); why some records wait while it is connected */
 };
 
 static inline const struct conduit_common  *conduit_common(const struct conduit *l) { return l->common.settings; }
@@ -170,7 +170,7 @@ void conduit_note_retry_after(uint64_t ms);
 void conduit_reconnect(struct conduit *l, uint64_t ms);
 /* The server answers but rejects every record, for this reason; NULL: no longer. The status is `disconnected` meanwhile. */
 void conduit_set_stalled(struct conduit *l, const char *why);
-/* Records wait for a part of the server, for this reason; NULL: no longer. The status stays `connected`. */
+/* Records wait for a part of the server or behind a rejected one, for this reason; NULL: no longer. The status stays `connected`. */
 void conduit_set_partial_failure(struct conduit *l, const char *why);
 /* Asks an idle server, as often as the settings say. */
 void     conduit_check(struct conduit *l);

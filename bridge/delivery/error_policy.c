@@ -10,9 +10,9 @@ enum {
     /* Rejections of the record and acceptances of others. A server that fails half of all requests gives so many once in 2^24. */
     OBSERVATIONS_MIN = 24,
     UNRELIABLE_FACTOR = 12,    /* strikes for each rejection that a good record has had */
+    EXTRA_STRIKES_MAX = 200,   /* a server that fails 90 % of all requests gives so many once in 10^9 */
     UNRELIABLE_MS = 10 * 60 * 1000,
     RETRY_MS = 100,            /* doubles three times */
-    QUICK_RETRY_MS = 20,       /* once only the number of attempts is missing */
     STALLED_RETRY_MS = 2000,
 };
 
@@ -21,7 +21,7 @@ static bool is_stalled(const struct suspicion *s)
     return s->_without_evidence >= STALLED_AFTER;
 }
 
-/* An unreliable server may fail completely next, so each of its acceptances supports only a few strikes. */
+/* An unreliable server may fail completely next, so one acceptance supports only half of the strikes. */
 static bool has_evidence(struct suspicion *s, const struct rejection *r)
 {
     bool accepted_meanwhile = r->before.count > s->_accepted_before;
@@ -32,7 +32,7 @@ static bool has_evidence(struct suspicion *s, const struct rejection *r)
     if (s->_extra_strikes == 0)
         return s->_strikes > 0 || accepted_meanwhile || overtaken;
     if (accepted_meanwhile || (overtaken && r->window_is_full))
-        s->_supported_strikes = s->_strikes + STRIKES_MAX;
+        s->_supported_strikes = s->_strikes + (STRIKES_MAX + s->_extra_strikes + 1) / 2;
     return s->_strikes < s->_supported_strikes;
 }
 
@@ -69,7 +69,7 @@ enum policy_verdict policy_judge(struct error_policy *p, struct suspicion *s, co
     if (s->rejections++ == 0)
         s->_accepted_at_first = r->before.count;
     if (r->now_ms < p->_unreliable_until_ms)
-        s->_extra_strikes = OBSERVATIONS_MIN + UNRELIABLE_FACTOR * p->_longest_run;
+        s->_extra_strikes = min_u32(OBSERVATIONS_MIN + UNRELIABLE_FACTOR * p->_longest_run, EXTRA_STRIKES_MAX);
     else if (r->before.count > s->_accepted_before)
         s->_extra_strikes = 0;
     if (has_evidence(s, r)) {
@@ -87,8 +87,8 @@ enum policy_verdict policy_judge(struct error_policy *p, struct suspicion *s, co
         s->due_ms = r->now_ms + STALLED_RETRY_MS;
         return POLICY_STALLED;
     }
-    if (s->_strikes >= STRIKES_MAX && s->_without_evidence == 0)
-        s->due_ms = r->now_ms + QUICK_RETRY_MS;
+    if (s->_strikes >= STRIKES_MAX)
+        s->due_ms = r->now_ms + POLICY_QUICK_RETRY_MS;
     else
         s->due_ms =
             r->now_ms + backoff_ms(s->_strikes ? s->_strikes : s->rejections - 1, RETRY_MS, UINT64_C(8) * RETRY_MS);

@@ -12,14 +12,17 @@
  * device that sends only bad records cannot fill the queue. Without evidence the action is stalled and nothing is given up.
  *
  * A record that succeeds on a retry shows that the server fails good records too. For the next ten minutes a dead letter
- * needs many times the rejections that such a record had, each close to an acceptance, and no key is given up early.
+ * needs many times the rejections that such a record had, and a second acceptance halfway. No key is given up early.
  *
  * Ownership  both structs are embedded and start as all zero.
  * Threads    the sender's.
  */
 #include "broker/lib/base/base.h"
 
-enum { POLICY_SUSPECT_KEYS = 256 };
+enum {
+    POLICY_SUSPECT_KEYS = 256,
+    POLICY_QUICK_RETRY_MS = 20, /* once there is evidence, and only the number of attempts is missing */
+};
 
 /* What the server has accepted so far. */
 struct acceptance {

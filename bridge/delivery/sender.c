@@ -19,6 +19,7 @@ enum {
     QUOTA_LOGIN_MS = 1000,     /* Event Grid allows one login a second */
     IDLE_MS = 200,             /* without a queue */
     SLEEP_MAX_MS = 15000,      /* with an empty queue */
+    KEY_SHOWN_BYTES = 48,
 };
 
 /* ---- one record ---- */
@@ -107,6 +108,7 @@ struct batch_result {
     size_t      tried, settled, postponed;    /* `tried` is without the postponed ones */
     const char *server_fault;    /* why a record has to wait for the server; NULL: none has to */
     const char *part_fault;      /* the same for a part of it that has answered with an error */
+    const struct delivery_item *rejected; /* the first that may be at fault itself, and is tried again; or NULL */
     bool        has_dropped_flight;    /* the link still sends a record that the queue's limits have dropped */
 };
 
@@ -142,6 +144,7 @@ static struct batch_result judge_batch(struct sender *s, struct acceptance befor
         if (item->outcome == DELIVERY_POSTPONED) {
             sender_postpone(s, p, item);
             result.postponed++;
+            result.rejected = result.rejected || !p->suspected_ms ? result.rejected : item;
             result.part_fault = result.part_fault ? result.part_fault : item->why;
             continue;
         }
@@ -154,6 +157,8 @@ static struct batch_result judge_batch(struct sender *s, struct acceptance befor
             result.server_fault = why;
         else if (item->outcome == DELIVERY_DOUBTED && !probing)
             doubt_record(s, p, before, why);
+        if (item->outcome == DELIVERY_DOUBTED && !probing && !is_settled(p) && !result.rejected)
+            result.rejected = item;
         result.tried++;
         result.settled += is_settled(p);
     }
@@ -198,13 +203,34 @@ static uint64_t time_to_collect(const struct sender *s)
     return pack_ms - min_u64(pack_ms, now_ms - min_u64(now_ms, newest_ms));
 }
 
+/* sender_review_postponed() ends this status when the record has left the queue. */
+static void show_rejected(struct sender *s, const struct delivery_item *item)
+{
+    char text[300];
+
+    (void)snprintf(text, sizeof(text), "record %llu with the key \"%.*s\" is retried: %s", (unsigned long long)item->n,
+                   VIEW_ARG(unicode_cut(item->key, KEY_SHOWN_BYTES)), item->why ? item->why : s->delivery.error);
+    s->partial.end_n = max_u64(s->partial.end_n, item->n + 1);
+    conduit_set_partial_failure(s->link, text);
+}
+
+static uint64_t rest_after_rejection_ms(const struct sender *s)
+{
+    const struct suspicion *first = &s->sent[0]->suspicion;
+    bool is_quick = first->rejections > 0 && first->due_ms <= clock_monotonic_ms() + POLICY_QUICK_RETRY_MS;
+
+    return max_u64(is_quick ? POLICY_QUICK_RETRY_MS : REJECTED_REST_MS, s->delivery.wait_ms);
+}
+
 /* After a batch that left the link open. */
 static void pace(struct sender *s, const struct batch_result *r, bool probing)
 {
     const struct batch *d = &s->delivery;
     const char         *part_fault = r->part_fault ? r->part_fault : d->error;
 
-    if (r->postponed > 0 && *part_fault)
+    if (r->rejected)
+        show_rejected(s, r->rejected);
+    else if (r->postponed > 0 && *part_fault)
         conduit_set_partial_failure(s->link, part_fault);
     if (r->tried + r->postponed == 0 || r->server_fault)
         wait_for_server(s, false, r->server_fault ? r->server_fault : d->error);
@@ -213,7 +239,7 @@ static void pace(struct sender *s, const struct batch_result *r, bool probing)
     else if (r->settled > 0)
         conduit_pause(s->link, time_to_collect(s));
     else
-        conduit_pause(s->link, probing ? 0 : max_u64(REJECTED_REST_MS, d->wait_ms));
+        conduit_pause(s->link, probing ? 0 : rest_after_rejection_ms(s));
 }
 
 /* A quota under which records still get through is no outage. */

@@ -1,4 +1,6 @@
 """HTTP 500 is the server's fault, until a record has got it for `refuse_after` while other records are accepted."""
+import re
+
 import pytest
 
 from support.nodes.data_path import DataPath, action
@@ -107,3 +109,26 @@ def test_request_ttl_ends_the_wait_of_a_failing_record(server):
         assert dead_letters(b) == [] and b.metric("http:a", "dropped.expired") == 1
         send(b, "odd", "after")
         assert dead_letters(b) == [] and taken(server) == ["after"]
+
+
+def test_after_an_outage_a_rejected_record_is_shown_and_needs_only_two_accepted_ones_to_be_refused(server):
+    server.answer = lambda request: 404 if request[3] == b"bad" else 500 if request[3].decode() in server.failing else 200
+    server.failing = {"early"}
+    with DataPath(http(server, "a")) as b:
+        send(b, "plc", "early")
+        eventually(lambda: attempts(server, "early"))
+        server.failing = set()
+        assert b.drained("http:a") == []
+        send(b, "plc", "bad", "1", "2", "3", "4")
+        assert [letter["record"]["payload"] for letter in b.drained("http:a")] == ["bad"]
+        assert taken(server) == ["early", "1", "2", "3", "4"]
+        eventually(lambda: b.status("http:a") == ("connected", ""))
+
+
+def test_the_status_names_the_record_that_waits_while_others_pass(server):
+    server.failing = {"bad"}
+    with DataPath(http(server, "a")) as b:
+        send(b, "odd", "bad")
+        fail_beside_others(b, server, "bad", 1)
+        assert re.match(r'records wait: record \d+ with the key "odd" is retried: HTTP 500',
+                        eventually(lambda: send(b, "good", "other") or (status := b.status("http:a"))[0] == "connected" and status[1]))

@@ -149,6 +149,31 @@ static void test_an_unreliable_server_that_fails_completely_stalls_the_action(vo
     assert_int_equal(verdict, POLICY_DEAD_LETTER);
 }
 
+/* The record's own key waits behind it, so the server accepts another record only when the action stalls and probes. */
+static void test_an_unreliable_server_delays_a_dead_letter_by_seconds_and_one_more_acceptance(void **state)
+{
+    static const uint32_t longest_runs[] = { 0, 4, 100 };
+    (void)state;
+
+    for (size_t i = 0; i < ARRAY_LEN(longest_runs); i++) {
+        struct error_policy p = { 0 };
+        struct suspicion    s = { 0 }, recovered = { .rejections = longest_runs[i], ._strikes = longest_runs[i] };
+        struct rejection    r = { .n = 1, .key_hash = ODD, .newer_waits = true };
+        enum policy_verdict verdict;
+
+        policy_note_recovered(&p, &recovered, 0);
+        while ((verdict = policy_judge(&p, &s, &r)) != POLICY_DEAD_LETTER) {
+            if (verdict == POLICY_STALLED)
+                policy_note_accepted(&p, 2 + p.accepted.count, ODD);
+            else
+                r.now_ms = s.due_ms;
+            r.before = p.accepted;
+        }
+        assert_int_equal(p.accepted.count, 2);
+        assert_in_range(r.now_ms, 0, longest_runs[i] <= 4 ? 7500 : 10000);
+    }
+}
+
 /* A server that takes two records at a time. `link` is a letter for each: ! is refused, ? doubted, and at - it goes away. */
 static enum request_result two_at_a_time(void *link, struct batch *d, struct delivery_item *const *items, size_t count)
 {
@@ -203,6 +228,7 @@ int main(void)
         cmocka_unit_test(test_acceptances_of_other_records_shorten_the_retries),
         cmocka_unit_test(test_a_server_that_fails_at_random_costs_only_bad_records),
         cmocka_unit_test(test_an_unreliable_server_that_fails_completely_stalls_the_action),
+        cmocka_unit_test(test_an_unreliable_server_delays_a_dead_letter_by_seconds_and_one_more_acceptance),
         cmocka_unit_test(test_halving_judges_only_what_fails_alone),
     };
 
