@@ -177,6 +177,13 @@ static void sample_orphan(struct sink *s, struct sink_backlog backlog)
     set_alarm(s, QUEUE_ORPHANED, is_active);
 }
 
+/* A disk at its reserve stops an empty queue too, but has its own alarm. */
+static bool has_full_queue(struct sink *s, struct sink_backlog backlog)
+{
+    return atomic_load(&s->full) &&
+           (backlog.waiting + backlog.failed > 0 || !(sinks_disk_is_full() || sink_replicas_lack_disk(s)));
+}
+
 static void sample_queue(void *arg, struct sink *s)
 {
     struct sink_watch *w = &s->watch;
@@ -196,7 +203,7 @@ static void sample_queue(void *arg, struct sink *s)
     set_alarm(s, QUEUE_STALLED, waits && now_ms - w->moved_ms > atomic_load(&s->stall_alarm_ms));
     set_alarm(s, QUEUE_OLD,
               waits && oldest_ms > 0 && unix_ms - min_u64(unix_ms, oldest_ms) > atomic_load(&s->age_alarm_ms));
-    set_alarm(s, QUEUE_FULL, atomic_load(&s->full));
+    set_alarm(s, QUEUE_FULL, has_full_queue(s, backlog));
     set_alarm(s, QUEUE_DEAD_LETTERS, backlog.failed > 0);
     set_alarm(s, QUEUE_DROPPING, dropped > 0 && now_ms < w->dropping_until_ms);
     sample_orphan(s, backlog);

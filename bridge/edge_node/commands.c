@@ -266,6 +266,8 @@ bool edge_command_intercept_denied(struct worker *w, struct publish_request *r, 
     struct cursor entry = cursor_of(json_string_view(device));
     bool          is_denied = device && intake_denies(w, r, read_le_view(&entry, 2));
 
+    if (r && device)
+        r->is_command = true;
     if (is_denied && !(r && r->again)) /* whatever its flags, it is answered and audited as denied */
         edge_command_receive(w, r, message_topic(m), message_payload(m), 0, false);
     json_decref(device);

@@ -43,7 +43,7 @@ enum publish_origin {
 enum queue_skip {
     SKIP_NO_QUEUE,
     SKIP_ISOLATED_QUEUES, /* those with overflow = isolate */
-    SKIP_FULL_QUEUES,     /* all: it is a QoS 0 message, whose publisher cannot be told */
+    SKIP_FULL_QUEUES,     /* all: its sender cannot wait (FULL_DROP_COPY) */
 };
 
 /* The answer to full_queues_sought. */
@@ -84,8 +84,9 @@ struct publish_request {
     bool                      without_rules;    /* it repeats retained state: no rule runs, but all limits apply */
     uint8_t                   skip;        /* message_published: enum queue_skip */
     bool                      is_retry;    /* it has been refused for lack of room before (waiting_publish.h) */
-    bool                      overtakes;   /* an earlier PUBLISH of its connection waits for room */
-    bool                      refusable;   /* no session, but its sender can be told that the disk is full: the REST API */
+    bool                      is_command;  /* set by the interceptor: a device executes it (routing/when_full.h) */
+    bool                      is_record;   /* ORIGIN_DEVICE: it is kept and sent again if it is refused */
+    bool                      is_unstored; /* it was published, but the disk had no room for it */
     bool                      more_receipts;    /* message_published: other shards than the topic's have its QoS 2 receipt, too */
     uint16_t                  result_shard;     /* ... or just one, for the results of rules: its number plus 1 */
     struct screening         *screening;   /* routing/screening.h: from the first attempt, for the second */

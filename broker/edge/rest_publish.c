@@ -123,7 +123,7 @@ static void publish_one(struct worker *w, struct publication *p)
     client->listener = "";
     client->zone = "default";
     for (struct view left = p->topics; left.len > 0;) {
-        struct publish_request r = { .client = client, .parts = p->parts, .origin = ORIGIN_REST, .refusable = true };
+        struct publish_request r = { .client = client, .parts = p->parts, .origin = ORIGIN_REST };
         uint8_t                code = REST_OK;
 
         r.parts.topic = next_topic(p, &left);

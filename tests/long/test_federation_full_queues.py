@@ -109,7 +109,8 @@ def test_at_the_disk_reserve_local_subscribers_are_served(authority, cloud):
     conf = "durable.disk_reserve = 1000000GB\n" + action("http", "plant", f'url = "http://127.0.0.1:{free_port()}"', "")
     with Site(authority, "low", cloud, UP % "low", conf) as site:
         api, panel = Api(site.broker).login(), client(site.broker, "panel", "plant/low/t")
-        eventually(lambda: {"disk_reserve", "action_queue_full/http:plant"} <= set(alarms(api)))
+        eventually(lambda: "disk_reserve" in alarms(api))
+        site.broker.advance_clock(1)    # the queues look at the disk once a second
         for version in (4, 5):
             with client(site.broker, "plc", version=version) as plc:
                 for qos, retain in ((0, False), (0, True), (1, False), (2, False)):

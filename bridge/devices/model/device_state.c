@@ -18,7 +18,7 @@ const char *device_state_name(enum device_state state)
 void device_state_publish(struct model *m)
 {
     struct buffer         json = { 0 };
-    struct device_message message = { .qos = 1, .retain = true };
+    struct device_message message = { .qos = 1, .retain = true, .cannot_wait = true };
 
     buffer_printf(&json, "{\"state\":\"%s\"", device_state_name(m->state));
     if (m->state == DEVICE_OFFLINE) {

@@ -96,7 +96,7 @@ static void on_block(void *arg, struct view block)
 {
     const struct window_target *to = arg;
     const struct tag           *t = &to->model->settings->tags[to->tag];
-    struct device_message       message = { .payload = block, .qos = (uint8_t)to->model->settings->qos, .is_reading = true };
+    struct device_message       message = { .payload = block, .qos = (uint8_t)to->model->settings->qos, .is_reading = true, .cannot_wait = true };
 
     if (!sending_publish(to->model, t->topic, t->name, "block", message))
         tag_state_note_gap(&to->model->_tags[to->tag]);

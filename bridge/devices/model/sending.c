@@ -51,7 +51,7 @@ bool sending_publish(struct model *m, const char *own_topic, const char *level, 
 
 static struct device_message data_message(const struct model *m, struct view payload)
 {
-    return (struct device_message){ .payload = payload, .qos = (uint8_t)m->settings->qos, .retain = m->settings->retain, .is_reading = true };
+    return (struct device_message){ .payload = payload, .qos = (uint8_t)m->settings->qos, .retain = m->settings->retain, .is_reading = true, .cannot_wait = true };
 }
 
 void sending_note_refusal(struct model *m, uint32_t tag)

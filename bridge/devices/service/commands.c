@@ -139,7 +139,7 @@ static void publish_answer(const struct command *c)
     struct view           correlation = c->in ? intake_correlation_data(c->in) : VIEW_NONE;
     const char           *response_topic = field_of(c, "response_topic");
     struct buffer         json = { 0 }, topic = { 0 }, props = { 0 };
-    struct device_message answer = { .qos = 2 };
+    struct device_message answer = { .qos = 2, .cannot_wait = true };
 
     buffer_append_view(&json, VIEW("{\"id\":"));
     json_put_value(&json, &(struct tag_value){ .kind = id ? TAG_VALUE_STRING : TAG_VALUE_NONE, .text = json_string_view(id) });

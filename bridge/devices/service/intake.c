@@ -359,6 +359,8 @@ static bool intercept_denied(struct worker *w, struct publish_request *r, struct
 
     if (!is_for_service(r, m) || !is_command(message_topic(m)))
         return service.observer.intercept(w, r, m);
+    if (r)
+        r->is_command = true;
     in = new_intake(w, r, m, true);
     in->is_withheld = denied = intake_is_denied(in);
     in->is_resent = r && r->again;

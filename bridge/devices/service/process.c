@@ -289,6 +289,7 @@ static bool take_frames(struct process *p)
 
     r->process = p;
     list_push_back(&p->receipts, &r->link);
+    service_repeat_unstored();
     hold_open(w);
     while ((st = wire_take(&p->in, &f)) == ST_OK) {
         if (f.type == WIRE_CYCLE ? !take_cycle(p, &f, r) : f.type == WIRE_ANSWER && !take_answer(p, &f.body))

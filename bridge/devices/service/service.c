@@ -54,6 +54,7 @@ static struct {
     sem_t               closed;
     bool                is_awaited; /* main waits for `closed` */
     bool                is_storing_last_states;
+    bool                has_unstored; /* a message has reached connected subscribers only, because the disk is full */
 } life;
 
 struct worker *service_worker(void)
@@ -115,9 +116,10 @@ bool service_publish(const struct device_message *m, struct view props)
                                             .flags = m->retain ? MESSAGE_RETAIN : 0,
                                             .now_ms = w->now_ms },
                                  .origin = ORIGIN_DEVICE,
-                                 .refusable = true };
+                                 .is_record = !m->cannot_wait };
     bool                   is_accepted = publish_request(w, &r).reason < RC_UNSPECIFIED_ERROR;
 
+    life.has_unstored |= r.is_unstored;
     arena_reset(&w->arena);
     return is_accepted;
 }
@@ -128,6 +130,17 @@ void service_note_loss(uint32_t id)
 
     if (d)
         model_note_loss(d->model);
+}
+
+void service_repeat_unstored(void)
+{
+    if (!life.has_unstored || publish_disk_is_full(service_worker()))
+        return;
+    life.has_unstored = false;
+    for (size_t i = 0; i < service.count; i++) {
+        if (service_reads(service.devices[i]))
+            model_note_loss(service.devices[i]->model);
+    }
 }
 
 void service_note_commit(uint32_t id, bool stored)
@@ -221,6 +234,7 @@ static void on_tick(UNUSED evutil_socket_t fd, UNUSED short what, void *worker)
     worker_awake(w);
     ownership_tick();
     processes_tick(is_second);
+    service_repeat_unstored();
     may_publish = !service.is_closing && ownership_is_current();
     for (size_t i = 0; i < service.count && may_publish; i++)
         tick_device(w, service.devices[i], is_second);

@@ -103,6 +103,8 @@ void service_set_offline(struct live_device *d, const char *reason, const char *
 void service_note_commit(uint32_t id, bool stored);
 /* What the device with this id has published was not stored. It may be gone by now. */
 void service_note_loss(uint32_t id);
+/* Once a full disk has room again, the devices repeat their state and latest values, with a gap. */
+void service_repeat_unstored(void);
 /* By the ordinary publish path; it joins the open hold. False: it was refused. */
 bool service_publish(const struct device_message *m, struct view props);
 

@@ -260,7 +260,8 @@ static void append_gap(struct worker *w, const struct publish_request *r, struct
     item = (struct pub_item){ .lanes = buffer_view(&target), .lane_record = buffer_view(&gap) };
     if (name_receipt(&item, r))
         item.flags |= PUB_RECEIPT_ONLY;
-    if (record->qos > 0 || !disk_has_failed()) /* else it would only fill the memory */
+    if (!disk_has_failed() ||
+        (record->qos > 0 && !(r && r->skip == SKIP_FULL_QUEUES))) /* else it would only fill the memory */
         submit(w, fed_peer_shard(route->peer), &item, NULL, NULL);
     if (reason == GAP_TOO_LARGE) /* no later scan makes up for it */
         fed_unstored_note_record(&route->peer->contract.inbound, record);

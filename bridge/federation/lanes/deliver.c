@@ -319,7 +319,7 @@ enum fed_delivery fed_deliver(struct fed_session *s, enum lane lane, uint64_t se
                               uint64_t left_ms)
 {
     struct worker         *w = s->worker;
-    struct publish_request request = { .parts = parts_of(s, r, left_ms), .origin = ORIGIN_LINK, .refusable = true, .without_rules = r->is_sync };
+    struct publish_request request = { .parts = parts_of(s, r, left_ms), .origin = ORIGIN_LINK, .without_rules = r->is_sync };
     struct current_retained current = { 0 };
     enum fed_failover_verdict verdict = FED_IS_CURRENT;
     enum fed_delivery result;

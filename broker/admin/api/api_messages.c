@@ -117,7 +117,6 @@ static struct publish_request request_of(const struct worker *w, const struct pu
 {
     return (struct publish_request){
         .origin = ORIGIN_REST,
-        .refusable = true,
         .parts = { .topic = buffer_view(&p->topic),
                    .payload = buffer_view(&p->payload),
                    .props = buffer_view(&p->props),

@@ -59,9 +59,18 @@ bool edge_disk_is_gateway(const struct broker *b, const struct conf *conf)
     return !b->state->membership && edge_disk_has_gateway_settings(conf);
 }
 
+/* A cloud may read devices too, and its link to a standby does not make it a gateway. */
+static bool is_redundant_gateway(const struct conf *conf)
+{
+    size_t standby_links = conf->federation.fleet.standby[0] ? 1 : 0;
+
+    return conf->devices && conf->devices->count > 0 &&
+           (is_static_program() || conf->durable.small_footprint || conf->federation.links_count > standby_links);
+}
+
 bool edge_disk_isolates_queues(const struct broker *b, const struct conf *conf)
 {
-    return conf->profile == CONF_PROFILE_LEGACY || edge_disk_is_gateway(b, conf);
+    return conf->profile == CONF_PROFILE_LEGACY || edge_disk_is_gateway(b, conf) || is_redundant_gateway(conf);
 }
 
 static bool continues_after_write_error(const struct broker *b)

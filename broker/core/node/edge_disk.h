@@ -14,7 +14,8 @@ struct conf;
 
 /* A single broker that is the static edge program, has durable.small_footprint or opens a federation link. Thread: any. */
 bool edge_disk_is_gateway(const struct broker *b, const struct conf *conf);
-/* Whether `overflow = auto` of actions and links means isolate. Otherwise their full queues refuse publishers. Thread: any. */
+/* Whether `overflow = auto` of actions and links means isolate: on a gateway, and in a cluster of gateways that read devices.
+ * Otherwise their full queues refuse publishers. Thread: any. */
 bool edge_disk_isolates_queues(const struct broker *b, const struct conf *conf);
 /* Whether a single broker with these settings would be a gateway. */
 bool edge_disk_has_gateway_settings(const struct conf *conf);

@@ -28,11 +28,13 @@
 #include "broker/core/routing/router.h"
 #include "broker/core/routing/screening.h"
 #include "broker/core/routing/stamping.h"
+#include "broker/core/routing/when_full.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/os/disk_failure.h"
 #include "broker/lib/mqtt/topic.h"
+#include "broker/loss/message_loss.h"
 
 enum { KEPT_FLAGS = MESSAGE_RETAIN | MESSAGE_RETAINED };
 
@@ -231,17 +233,17 @@ static bool log_would_want(const struct worker *w, const struct publish_request 
     return retained || log_wants(w, r, m);
 }
 
-/* A client's message that the log would have to take while the disk has no room for it. Wills and what the broker
- * publishes itself were promised before, and go on. */
-static bool is_refused(struct worker *w, const struct publish_request *r, const struct message *m)
+static bool finds_disk_full(struct worker *w, const struct publish_request *r)
 {
-    return (r->session || r->refusable) && !r->taken && durable_is_full(w) && log_would_want(w, r, m);
+    return UNLIKELY(durable_is_full(w)) && when_full(r) != FULL_EXCEED_LIMIT;
 }
 
-/* Nothing was promised. Subscribers still get the message, and only the retained store misses it. */
-static bool passes_unretained(struct worker *w, const struct publish_request *r, const struct message *m)
+/* Connected subscribers still get a message that cannot wait. The receipt of a QoS 2 command is small, and needs only a disk that
+ * works. */
+static bool passes_unstored(struct worker *w, const struct publish_request *r, const struct message *m)
 {
-    return queue_room_is_unacknowledged(r) && !log_wants(w, r, m) && router_has_subscriber(w, m);
+    return when_full(r) == FULL_DROP_COPY && (r->is_command || router_has_subscriber(w, m)) &&
+           !(r->client_qos == 2 && r->session->durable && disk_has_failed());
 }
 
 static void clear_retain(struct worker *w, const struct publish_request *r, struct message *m, const char *reason)
@@ -253,19 +255,29 @@ static void clear_retain(struct worker *w, const struct publish_request *r, stru
     m->flags &= (uint8_t)~MESSAGE_RETAIN;
 }
 
-/* The deletion of a retained message is small, and makes room. */
-static void leave_unretained(struct worker *w, struct publish_request *r, struct message *m)
+/* It goes on at QoS 0, which keeps its place behind stored messages (qos0_order.h). The deletion of a retained message is small,
+ * and makes room. */
+static void leave_unstored(struct worker *w, struct publish_request *r, struct message *m)
 {
-    if (publish_is_retained_by_log(w, m) && (m->payload_len > 0 || disk_has_failed()))
+    r->is_unstored = true;
+    if (m->flags & MESSAGE_STORED) {
+        m->flags &= (uint8_t)~MESSAGE_STORED;
+        m->qos = 0;
+        if (goes_by_log(w, m)) /* the disk has room again */
+            m->flags |= MESSAGE_STORED;
+        else if (m->absent_are_counted || router_log_wish(w, m).collects)
+            message_loss_announce(VIEW("stored subscriptions"), "disk_reserve", 1);
+    }
+    if (m->flags & MESSAGE_RETAIN && publish_is_retained_by_log(w, m) && (m->payload_len > 0 || disk_has_failed()))
         clear_retain(w, r, m, "disk_reserve");
 }
 
-/* A message whose sender cannot be told is delivered, but not retained. */
+/* A message whose sender does not keep it is delivered, but not retained. */
 static bool is_refused_by_retainer(struct worker *w, const struct publish_request *r, struct message *m)
 {
     if (r->taken || r->direct || hook_retained_fits(w, m))
         return false;
-    if (r->imported || r->packet_id || (r->refusable && !queue_room_is_unacknowledged(r)))
+    if (r->imported || when_full(r) == FULL_REFUSE_SENDER)
         return true;
     clear_retain(w, r, m, "state_memory");
     return false;
@@ -275,10 +287,9 @@ static bool is_refused_by_retainer(struct worker *w, const struct publish_reques
 static bool is_too_large_to_retain(const struct worker *w, const struct publish_request *r, const struct message *m)
 {
     const struct conf_retainer *conf = &w->conf->retainer;
-    bool can_be_told = r->packet_id || (r->refusable && r->origin == ORIGIN_REST && m->qos > 0);
 
-    return conf->max_payload_size && m->payload_len > conf->max_payload_size && conf->enable && can_be_told &&
-           !r->taken && w->conf->profile == CONF_PROFILE_SECURE;
+    return conf->max_payload_size && m->payload_len > conf->max_payload_size && conf->enable &&
+           when_full(r) == FULL_REFUSE_SENDER && r->origin != ORIGIN_LINK && w->conf->profile == CONF_PROFILE_SECURE;
 }
 
 static struct publish_outcome refuse_large_retained(const struct publish_request *r)
@@ -302,13 +313,13 @@ static enum drop_reason lack_of_room(struct worker *w, struct publish_request *r
 
     if (UNLIKELY(m->flags & MESSAGE_RETAIN) && is_refused_by_retainer(w, r, m))
         return DROPPED_STATE_MEMORY;
-    if (LIKELY(!is_refused(w, r, m)))
+    if (LIKELY(!finds_disk_full(w, r)) || !log_would_want(w, r, m))
         return queue_room_check(w, r, m);
-    if (!passes_unretained(w, r, m))
+    if (!passes_unstored(w, r, m))
         return DROPPED_DISK_RESERVE;
     cause = queue_room_check(w, r, m);
     if (cause == DROPPED_UNSPECIFIED)
-        leave_unretained(w, r, m);
+        leave_unstored(w, r, m);
     return cause;
 }
 
@@ -446,7 +457,7 @@ bool publish_later(struct worker *w, struct publish_request *r, struct message *
     if (is_intercepted(w, NULL, m))    /* when it is due, durable sessions have it before anybody is asked */
         return true;
     m->flags |= MESSAGE_STORED;    /* who is subscribed then is not known yet */
-    r->disk_full = (r->session || r->refusable) && !r->taken && durable_is_full(w);
+    r->disk_full = finds_disk_full(w, r);
     if (UNLIKELY(r->disk_full))
         return false;
     wait_for_log(w, r, &p);

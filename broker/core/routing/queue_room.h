@@ -4,7 +4,7 @@
  *
  * A full queue concerns only its own receiver. If a subscriber, the retained store or another queue takes the message, it is
  * published, and the full queue drops and reports its copy. Otherwise the publisher is refused, and keeps the message. A queue
- * can also insist on the refusal, which only a QoS 0 message passes.
+ * can also insist on the refusal, which applies only to a sender that keeps its message (when_full.h).
  *
  * Threads    a worker.
  */
@@ -12,5 +12,3 @@
 
 /* Returns why the message is refused, or DROPPED_UNSPECIFIED. Sets r->skip for the queues that get it afterwards. */
 MUST_USE enum drop_reason queue_room_check(struct worker *w, struct publish_request *r, const struct message *m);
-/* Whether it is a QoS 0 message whose publisher will not send it again. */
-MUST_USE bool queue_room_is_unacknowledged(const struct publish_request *r);
