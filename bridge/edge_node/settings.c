@@ -1,6 +1,7 @@
 /* settings.c - see settings.h. */
 #include "bridge/edge_node/settings.h"
 
+#include "broker/lib/mqtt/topic.h"
 #include "broker/lib/mqtt/utf8.h"
 #include "broker/store/node_state.h"
 #include "conf/settings/secrets/secret_reference.h"
@@ -68,6 +69,38 @@ bool edge_settings_validate(const struct connector_place *p, struct buffer *why)
     return !conflict;
 }
 
+static bool has_matching_route(const struct conf_federation_topic *routes, size_t count, struct view topic)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (topic_matches(view_of(routes[i].topic), topic))
+            return true;
+    }
+    return false;
+}
+
+/* A link has no will, and delivers its backlog as live data. A primary host whose STATE does not come over it is on this side. */
+static void report_hosts_behind_links(const struct conf *conf, struct conf_report *report)
+{
+    const char   *host = edge_setting(conf, "primary_host");
+    struct buffer birth = { 0 }, state = { 0 };
+
+    edge_topic(conf, "NBIRTH", NULL, &birth);
+    buffer_printf(&state, "spBv1.0/STATE/%s", host);
+    for (size_t i = 0; i < conf->federation.links_count; i++) {
+        const struct conf_federation_link *link = &conf->federation.links[i];
+
+        if (has_matching_route(link->up, link->up_count, buffer_view(&birth)) &&
+            (!*host || has_matching_route(link->down, link->down_count, buffer_view(&state))))
+            conf_report_at(report, conf, CONF_INVALID, KEY,
+                           "the federation link %s carries its topics, so a host there gets no death when the line "
+                           "fails, and old readings as live; set connector to an MQTT connector for that broker, or "
+                           "name a local primary_host",
+                           link->name);
+    }
+    buffer_fini(&birth);
+    buffer_fini(&state);
+}
+
 void edge_node_find_invalid(struct conf *conf, struct conf_report *report)
 {
     const struct conf_value  *entry = conf->sparkplug.edge_node;
@@ -83,6 +116,8 @@ void edge_node_find_invalid(struct conf *conf, struct conf_report *report)
         conduit_free(edge_node_new_conduit(conf, "", &why));
     if (buffer_len(&why) > 0)
         conf_report_at(report, conf, CONF_INVALID, KEY, "%.*s", VIEW_ARG(buffer_view(&why)));
+    else if (!*edge_setting(conf, "connector"))
+        report_hosts_behind_links(conf, report);
     buffer_fini(&why);
 }
 
