@@ -19,6 +19,8 @@ void *validation_new(const struct conf_validation *c, char *error, size_t error_
 void  validation_free(void *state);
 bool  validation_holds(const void *state, struct passage *p);
 
+/* The statement that computes its operations; NULL as above. */
+struct sql *transformation_parse(const struct conf_transformation *c, char *error, size_t error_size);
 void *transformation_new(const struct conf_transformation *c, char *error, size_t error_size);
 void  transformation_free(void *state);
 bool  transformation_apply(const void *state, struct passage *p);

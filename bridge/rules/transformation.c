@@ -46,13 +46,12 @@ static void add_expression(struct buffer *out, const char *text)
     }
 }
 
-void *transformation_new(const struct conf_transformation *c, char *error, size_t error_size)
+struct sql *transformation_parse(const struct conf_transformation *c, char *error, size_t error_size)
 {
-    struct transformation *t = mem_zalloc(sizeof(*t));
-    struct buffer          text;
-    enum status            st;
+    struct sql   *sql = nullptr;
+    struct buffer text;
+    enum status   st;
 
-    t->conf = c;
     buffer_init(&text);
     buffer_append_view(&text, VIEW("SELECT payload, topic, qos, retain, user_property"));
     for (size_t i = 0; i < c->operations_count; i++) {
@@ -60,9 +59,17 @@ void *transformation_new(const struct conf_transformation *c, char *error, size_
         add_expression(&text, c->operations[i].value);
         buffer_printf(&text, ") AS %s", c->operations[i].key);
     }
-    st = sql_parse_check(buffer_view(&text), error, error_size, &t->sql);
+    st = sql_parse_check(buffer_view(&text), error, error_size, &sql);
     buffer_fini(&text);
-    if (st == ST_OK)
+    return st == ST_OK ? sql : nullptr;
+}
+
+void *transformation_new(const struct conf_transformation *c, char *error, size_t error_size)
+{
+    struct transformation *t = mem_alloc(sizeof(*t));
+
+    *t = (struct transformation){ c, transformation_parse(c, error, error_size) };
+    if (t->sql)
         return t;
     free(t);
     return NULL;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "bridge/sql/sql_calls.h"
+#include "bridge/upgrade_notices.h"
 #include "broker/lib/base/file.h"
 #include "broker/store/node_state.h"
 #include "cluster/link/links.h"
@@ -129,30 +130,6 @@ static bool is_fleet_update(const char *data_dir)
            view_starts_with(view_of(program), view_of(folder));
 }
 
-static void report_changed_rules(const struct conf *conf, struct conf_report *report)
-{
-    struct buffer changes = { 0 };
-    char          key[440], error[200];
-
-    for (size_t i = 0; strcmp(conf->rule_engine.sql_dialect, "standard") == 0 && i < conf->rule_engine.rules_count;
-         i++) {
-        const struct conf_rule *r = &conf->rule_engine.rules[i];
-        struct sql             *sql = nullptr;
-
-        if (sql_parse(view_of(r->sql), error, sizeof(error), &sql) != ST_OK)
-            continue;
-        buffer_clear(&changes);
-        sql_describe_upgrade(sql, &changes);
-        sql_free(sql);
-        (void)snprintf(key, sizeof(key),
-                       strchr(r->id, '.') ? "rule_engine.rules.\"%.400s\"" : "rule_engine.rules.%.400s", r->id);
-        if (buffer_len(&changes) > 0)
-            conf_report_at(report, conf, CONF_NOTICE, key, "after the upgrade, its results may change: %.*s",
-                           VIEW_ARG(buffer_view(&changes)));
-    }
-    buffer_fini(&changes);
-}
-
 void setting_levels_report(const struct conf *conf, struct conf_report *report)
 {
     const char *key = "cluster.link.feature_level";
@@ -162,7 +139,7 @@ void setting_levels_report(const struct conf *conf, struct conf_report *report)
     bool        is_single = !node_state_expects_peers(conf->data_dir, conf);
 
     if (stored_level != 0 && stored_level < LINK_FEATURE_0_9)
-        report_changed_rules(conf, report);
+        upgrade_notices_report(conf, report);
     if (limit != 0 && limit < LINK_FEATURE_OLDEST)
         conf_report_at(report, conf, CONF_ERROR, key, "this release needs at least %d; remove the setting%s",
                        LINK_FEATURE_OLDEST, is_single ? "" : " from all nodes, and restart them before the upgrade");

@@ -111,11 +111,17 @@ def test_the_rules_of_the_azure_deployment_keep_their_rows(broker):
         [small, str(2 ** 63), None]]
     assert rows("events", "alarm", {"event_id": "1", "condition": None, "active": True}, "kind", "state", "gap") == [["alarm", "active", False]]
     assert rows("loops", "flow/1", {"val": 1, "q": None}, "tag", "good") == [["flow/1", False]]
+    # Here the meaning of null differs from 0.8.0, which gave None, None and "a/null".
+    assert rows("events", "alarm", {"event_id": "1", "message": None, "text": "hot", "state": None, "active": True}, "message", "state") == [["hot", "active"]]
+    assert rows("measurements", "a/t", {"value": 1, "quality": "good", "tag": None}, "tag") == [[None]]
+    # For these, the rule failed in 0.8.0.
+    assert rows("loops", "flow/1", {"val": 1, "q": "n/a"}, "good") == [[False]]
+    assert rows("own_json", "flow/1", {"val": 1, "q": 192, "ne107": 4}, "quality", "reason") == [["good", None]]
 
 
 def check(b):
     said = subprocess.run([binary(), "check", "-c", b.conf_file], cwd=b.folder, capture_output=True, text=True, timeout=60)
-    return dict(re.findall(r"rule_engine\.rules\.(\w+): (.*)", said.stdout))
+    return dict(re.findall(r"(?:rule_engine\.rules\.)?([\w.]+): after the upgrade, (.*)", said.stdout))
 
 
 def test_check_names_the_rules_whose_results_an_upgrade_may_change():
@@ -134,6 +140,27 @@ def test_check_names_the_rules_whose_results_an_upgrade_may_change():
         assert said.keys() == changing.keys() and all(words in said[name] for name, (_, words) in changing.items()), said
         b.write_conf(b.conf_file.read_text().replace(STANDARD, ""))
         assert check(b) == {}
+
+
+def test_check_also_names_validations_transformations_and_templates():
+    conf = '''
+        schema_validation.validations = [{ name = v, topics = [t], checks = [
+            { type = sql, sql = "SELECT * WHERE qos = 1" }, { type = sql, sql = "SELECT * WHERE payload.mode != 'off'" }] }]
+        message_transformation.transformations = [
+            { name = same, topics = [t], operations = [{ key = topic, value = "topic" }] },
+            { name = text, topics = [t], operations = [{ key = "payload.v", value = "str(payload.v)" }] }]
+        connectors.http.c { url = "http://127.0.0.1:1", enable = false }
+        actions.http.json { connector = c, parameters.body = """{"text": "${text}"}""" }
+        actions.http.form { connector = c, parameters { body = "part=${part}", headers.content-type = "application/x-www-form-urlencoded" } }
+        actions.http.same { connector = c, parameters.body = """{"n": ${n}}""" }
+        rule_engine.rules.copy { sql = """SELECT * FROM "t" """, actions = [{ function = republish, args { topic = u, payload = """["${topic}"]""" } }] }
+    '''
+    changing = {"schema_validation.validations.1.checks.2": "pass no =", "message_transformation.transformations.2": "str()",
+                "actions.http.json": "escaped", "actions.http.form": "percent-encoded", "copy": "escaped"}
+    with DataPath(f"{STANDARD}cluster.link.feature_level = 17\n{conf}\n") as b:
+        b.write_conf(f'{b.conf_file.read_text()}node.data_dir = "{b.data_dir}"\n')
+        said = check(b)
+        assert said.keys() == changing.keys() and all(words in said[key] for key, words in changing.items()), said
 
 
 def test_double_quotes_and_a_comparison_with_null_get_a_warning(broker):
