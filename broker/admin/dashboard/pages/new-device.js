@@ -6,17 +6,19 @@ import { NAME_FIELD, formByChoice, schemaForm } from "../form.js";
 const text = (title, description, isRequired = false) => ({ type: "string", "x-kind": "string", title, description, "x-required": isRequired });
 const integer = (title, description, value) => ({ type: "integer", "x-kind": "integer", title, description, default: value });
 const endpoint = (example) => text("Device address", `Such as ${example}.`, true);
+const TIME_ZONE = text("Time zone", "Of a Siemens CPU whose dates are local time, such as Europe/Berlin. Empty: UTC.");
 
 // own: the driver's settings. address, type: how it names a tag's place and type.
 const DRIVERS = {
     opcua: { title: "OPC UA", manual: "connect/opcua.html", address: 'A node ID, such as ns=3;s="Line"."Speed".', own: {
-        endpoint: endpoint("opc.tcp://192.0.2.10:4840"), username: text("User name", "Empty: anonymous."), password: { ...text("Password", ""), "x-kind": "secret", writeOnly: true } } },
+        endpoint: endpoint("opc.tcp://192.0.2.10:4840"), username: text("User name", "Empty: anonymous."), password: { ...text("Password", ""), "x-kind": "secret", writeOnly: true },
+        time_zone: TIME_ZONE } },
     modbus: { title: "Modbus TCP", manual: "connect/devices.html#modbus", address: "The number of a register or coil, from 0.", type: "u16, i16, u32, i32, f32 and so on. Empty: u16.", tag: {
         table: { title: "Table", enum: ["", "holding", "input", "coil", "discrete"], description: "Not set: holding." },
         byte_order: { title: "Byte order", enum: ["", "ABCD", "CDAB", "BADC", "DCBA"], description: "A is the most significant byte." } }, own: {
         tcp: endpoint("192.0.2.10:502"), unit_id: integer("Unit ID", "The device behind a gateway.", 1) } },
     s7: { title: "Siemens S7 (S7comm)", manual: "connect/drivers.html#s7comm", address: "Such as DB10.DBD4 or M0.1.", type: "Real, Int, DInt and so on.", own: {
-        endpoint: endpoint("192.0.2.11:102"), rack: integer("Rack", "", 0), slot: integer("Slot", "An S7-300 has slot 2.", 1) } },
+        endpoint: endpoint("192.0.2.11:102"), rack: integer("Rack", "", 0), slot: integer("Slot", "An S7-300 has slot 2.", 1), time_zone: TIME_ZONE } },
     hart_ip: { title: "HART-IP", manual: "connect/drivers.html#hart-ip", address: "pv, sv, tv, qv or status.", own: { endpoint: endpoint("192.0.2.12:5094") } },
     hbm_stream: { title: "HBM QuantumX", manual: "connect/drivers.html#quantumx", address: "A signal ID.", own: { endpoint: endpoint("192.0.2.13:7411") } },
 };
