@@ -15,6 +15,8 @@
 
 enum { NAME_MAX_BYTES = 100 };
 
+#define ROW_FORM "A row is a JSON object of up to 256 KB, with a key of up to 1024 bytes."
+
 static const struct conf_lookup_table *find_configured(const struct conf *conf, struct view name)
 {
     for (size_t i = 0; i < conf->rule_engine.lookup_tables_count; i++) {
@@ -35,13 +37,50 @@ static bool is_table_name(struct view name)
 
 /* ---- reading ---- */
 
-static void add_summary(json_t *list, struct view name, const char *source)
+/* Returns whether they were stored. Otherwise the rows tell them, as in a table of 0.8.0. */
+static bool load_types(const struct broker *b, struct view name, struct lookup_types *out)
+{
+    struct buffer stored = { 0 };
+    bool          is_stored = lookup_store_types(b, name, &stored);
+
+    if (is_stored)
+        lookup_types_read(out, buffer_view(&stored));
+    else
+        lookup_types_infer(out, name, UINT64_MAX);
+    buffer_fini(&stored);
+    return is_stored;
+}
+
+/* `configured` is NULL for a table of the API. */
+static json_t *columns_json(const struct broker *b, struct view name, const char *key_column,
+                            const struct conf_lookup_table *configured)
+{
+    struct lookup_types types = { .key_column = view_of(key_column) };
+    json_t             *columns = json_object();
+
+    if (!configured) {
+        (void)load_types(b, name, &types);
+    } else if (configured->file[0]) {
+        lookup_types_infer(&types, name, 1);    /* only a number can be null */
+        for (size_t i = 0; i < configured->numbers.count; i++)
+            lookup_types_declare(&types, view_of(configured->numbers.items[i]), LOOKUP_NUMBER);
+    }
+    for (const struct lookup_column *c = types.columns; c < types.columns + types.count; c++)
+        (void)json_object_setn_new(columns, c->name.p, c->name.len, json_string(lookup_type_names[c->type]));
+    lookup_types_fini(&types);
+    return columns;
+}
+
+static void add_summary(json_t *list, const struct broker *b, struct view name,
+                        const struct conf_lookup_table *configured)
 {
     struct lookup_summary s = { .rows = 0 };
+    const char           *source = !configured ? "api" : configured->file[0] ? "file" : "stream";
 
     (void)lookup_describe(name, &s);
-    (void)json_array_append_new(list, json_pack("{s:s%, s:s, s:s, s:I, s:I}", "name", name.p, name.len, "key", s.key_column,
-                                                "source", source, "rows", (json_int_t)s.rows, "bytes", (json_int_t)s.bytes));
+    (void)json_array_append_new(list, json_pack("{s:s%, s:s, s:s, s:I, s:I, s:o}", "name", name.p, name.len, "key", s.key_column,
+                                                "source", source, "rows", (json_int_t)s.rows, "bytes", (json_int_t)s.bytes,
+                                                "columns", columns_json(b, name, s.key_column, configured)));
 }
 
 json_t *lookup_admin_list(const struct lookup_request *r)
@@ -52,14 +91,14 @@ json_t *lookup_admin_list(const struct lookup_request *r)
     for (size_t i = 0; i < r->conf->rule_engine.lookup_tables_count; i++) {
         const struct conf_lookup_table *c = &r->conf->rule_engine.lookup_tables[i];
 
-        add_summary(list, view_of(c->name), c->file[0] ? "file" : "stream");
+        add_summary(list, r->broker, view_of(c->name), c);
     }
     lookup_list_names(&names);
     for (size_t at = 0; at < buffer_len(&names); at += strlen(names.data + at) + 1) {
         struct view name = view_of(names.data + at);
 
         if (!find_configured(r->conf, name) && lookup_store_has(r->broker, name))
-            add_summary(list, name, "api");
+            add_summary(list, r->broker, name, nullptr);
     }
     buffer_fini(&names);
     return list;
@@ -169,9 +208,9 @@ static enum status check_changeable(struct lookup_request *r)
     return ST_OK;
 }
 
-static struct lookup_table *read_json_rows(struct lookup_request *r, struct view key_column, struct view text)
+static struct lookup_table *read_json_rows(struct lookup_request *r, struct lookup_types *types, struct view text)
 {
-    struct lookup_table *table = lookup_table_new(r->name, key_column);
+    struct lookup_table *table = lookup_table_new(r->name, types->key_column);
     struct value         rows = { .count = 0 };
     struct eval          e;
     char                 why[300] = "";
@@ -181,7 +220,10 @@ static struct lookup_table *read_json_rows(struct lookup_request *r, struct view
     if (json_read(&e, text, &rows) != ST_OK || rows.type != VALUE_LIST)
         (void)refuse(r, ST_INVALID, "The rows are nested too deeply.");
     for (size_t i = 0; !r->error[0] && i < rows.count; i++) {
-        if (!lookup_add_row(&e, table, key_column, &rows.items[i]))
+        struct value *row = &rows.items[i];
+
+        if ((row->type == VALUE_MAP && !lookup_types_fit(types, &e, row)) ||
+            !lookup_add_row(&e, table, types->key_column, row))
             (void)snprintf(r->error, sizeof(r->error), "row %zu: %s", i + 1, why);
     }
     eval_end(&e);
@@ -202,11 +244,53 @@ static void pass_warning_on(void *request, unsigned line, bool left_out, const c
         r->warn(r->warn_arg, line, reason);
 }
 
+static bool declare_columns(struct lookup_request *r, struct lookup_types *types)
+{
+    const char *name;
+    json_t     *word;
+
+    json_object_foreach(r->columns, name, word) {
+        enum lookup_type type = LOOKUP_ANY;
+
+        while (type < LOOKUP_TYPES && !view_eq_str(view_of(json_string_value(word)), lookup_type_names[type]))
+            type++;
+        if (type == LOOKUP_TYPES) {
+            (void)snprintf(r->error, sizeof(r->error),
+                           "columns: the type of %.60s must be text, number, boolean, json or any", name);
+            return false;
+        }
+        lookup_types_declare(types, view_of(name), type);
+    }
+    return true;
+}
+
+/* The columns of the old table keep their types, unless no new row has them. */
+static enum status replace_rows(struct lookup_request *r, struct lookup_types *types, struct view rows,
+                                const struct conf_strings *numbers)
+{
+    struct buffer        stored = { 0 };
+    struct lookup_table *table;
+    enum status          st;
+
+    (void)load_types(r->broker, r->name, types);
+    if (!declare_columns(r, types))
+        return ST_INVALID;
+    table = numbers ? lookup_read_csv(r->name, types->key_column, numbers, types, rows, pass_warning_on, r, r->error)
+                    : read_json_rows(r, types, rows);
+    if (!table)
+        return ST_INVALID;
+    lookup_types_write(types, lookup_table_bytes(table) > 0, &stored);
+    st = lookup_store_replace(r->broker, r->name, types->key_column, table, buffer_view(&stored), random_u64() | 1);
+    buffer_fini(&stored);
+    lookup_table_free(table);
+    return st;
+}
+
 enum status lookup_admin_replace(struct lookup_request *r, struct view key_column, struct view rows,
                                  const struct conf_strings *numbers)
 {
-    enum status          st = check_changeable(r);
-    struct lookup_table *table;
+    enum status         st = check_changeable(r);
+    struct lookup_types types = { .key_column = key_column };
 
     if (st != ST_OK)
         return st;
@@ -215,26 +299,29 @@ enum status lookup_admin_replace(struct lookup_request *r, struct view key_colum
                       "The name of a table has up to 100 letters, digits and underscores, and no digit first.");
     if (key_column.len == 0 || key_column.len > NAME_MAX_BYTES)
         return refuse(r, ST_INVALID, "Name the column that identifies a row (key_column), in up to 100 bytes.");
-    table = numbers ? lookup_read_csv(r->name, key_column, numbers, rows, pass_warning_on, r, r->error)
-                    : read_json_rows(r, key_column, rows);
-    st = table ? lookup_store_replace(r->broker, r->name, key_column, table, random_u64() | 1) : ST_INVALID;
-    lookup_table_free(table);
+    st = replace_rows(r, &types, rows, numbers);
+    lookup_types_fini(&types);
     return st;
 }
 
 /* The path decides the key, whatever the body has in that column. */
-static bool encode_row(struct eval *e, struct view key_column, struct view key, struct view json, struct buffer *out)
+static bool encode_row(struct eval *e, struct lookup_types *types, struct view key, struct view json,
+                       struct buffer *out)
 {
+    struct view  key_column = types->key_column;
     struct value row, text = value_string(key);
 
     if (json_read(e, json, &row) != ST_OK || row.type != VALUE_MAP)
+        return eval_fail(e, ROW_FORM);
+    if (!lookup_types_fit(types, e, &row))
         return false;
     for (size_t i = 0; i < row.count; i++) {
         if (lookup_is_same_column(row.members[i].key, key_column))
             key_column = row.members[i].key;
     }
-    return map_with(e, &row, key_column, &text, &row) && record_put(out, VIEW(""), &row) &&
-           buffer_len(out) <= LOOKUP_ROW_MAX;
+    return (map_with(e, &row, key_column, &text, &row) && record_put(out, VIEW(""), &row) &&
+            buffer_len(out) <= LOOKUP_ROW_MAX) ||
+           eval_fail(e, ROW_FORM);
 }
 
 /* The row that is replaced makes room. */
@@ -250,26 +337,41 @@ static bool has_room(struct lookup_request *r, size_t table_bytes, struct view k
     return false;
 }
 
+static enum status put_row(struct lookup_request *r, const struct lookup_summary *table, struct view key,
+                           struct view row)
+{
+    struct lookup_types types = { .key_column = view_of(table->key_column) };
+    bool                is_stored = load_types(r->broker, r->name, &types);
+    size_t              count_before = types.count;
+    struct buffer       record = { 0 }, new_types = { 0 };
+    enum status         st = ST_INVALID;
+    struct eval         e;
+    char                why[300] = "";
+
+    eval_begin(&e, why, sizeof(why));
+    e.allowed += 64 * row.len;
+    if (row.len > 0 && !encode_row(&e, &types, key, row, &record)) {
+        (void)snprintf(r->error, sizeof(r->error), "row \"%.*s\": %s", (int)min_size(key.len, 60), key.p, why);
+    } else if (row.len == 0 || has_room(r, table->bytes, key, buffer_len(&record))) {
+        if (!is_stored || types.count > count_before)
+            lookup_types_write(&types, false, &new_types);
+        st = lookup_store_put(r->broker, r->name, key, buffer_view(&record), buffer_view(&new_types));
+    }
+    eval_end(&e);
+    buffer_fini(&record);
+    buffer_fini(&new_types);
+    lookup_types_fini(&types);
+    return st;
+}
+
 enum status lookup_admin_put(struct lookup_request *r, struct view key, struct view row)
 {
     enum status           st = check_changeable(r);
     struct lookup_summary table;
-    struct buffer         record = { 0 };
-    struct eval           e;
 
     if (st != ST_OK || !lookup_describe(r->name, &table))
         return st != ST_OK ? st : ST_NOT_FOUND;
-    eval_begin(&e, r->error, sizeof(r->error));
-    e.allowed += 64 * row.len;
-    if (key.len > LOOKUP_KEY_MAX || (row.len > 0 && !encode_row(&e, view_of(table.key_column), key, row, &record)))
-        st = refuse(r, ST_INVALID, "A row is a JSON object of up to 256 KB, with a key of up to 1024 bytes.");
-    else if (row.len > 0 && !has_room(r, table.bytes, key, buffer_len(&record)))
-        st = ST_INVALID;
-    else
-        st = lookup_store_put(r->broker, r->name, key, buffer_view(&record));
-    eval_end(&e);
-    buffer_fini(&record);
-    return st;
+    return key.len > LOOKUP_KEY_MAX ? refuse(r, ST_INVALID, ROW_FORM) : put_row(r, &table, key, row);
 }
 
 enum status lookup_admin_delete(struct lookup_request *r)

@@ -20,13 +20,14 @@ struct lookup_request {
     const struct broker *broker;
     const struct conf   *conf;
     struct view          name;
+    json_t              *columns;    /* { name: type } that a new table declares; may be NULL */
     char                 error[400];
     /* Hears what a CSV file has that is not taken as it stands; may be NULL. */
     void (*warn)(void *arg, unsigned line, const char *reason);
     void *warn_arg;
 };
 
-/* [{ name, key, source, rows, bytes }] */
+/* [{ name, key, source, rows, bytes, columns }]; a stream's table has no types */
 MUST_USE json_t *lookup_admin_list(const struct lookup_request *r);
 /* The IDs of the rules that join the table. */
 MUST_USE json_t *lookup_admin_rules(const struct lookup_request *r);

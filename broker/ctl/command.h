@@ -214,7 +214,7 @@ ctl_run_fn ctl_authn_list, ctl_authn_status, ctl_authn_users, ctl_authn_add_user
 ctl_run_fn ctl_authn_delete_unused, ctl_authz_list, ctl_authz_status, ctl_authz_forget;
 ctl_run_fn ctl_authz_roles, ctl_authz_move_role;
 ctl_run_fn ctl_retainer_info, ctl_retainer_topics, ctl_retainer_clean;
-ctl_run_fn ctl_gateway_list, ctl_plugins_list, ctl_rules_list, ctl_rules_show, ctl_parts_list;
+ctl_run_fn ctl_gateway_list, ctl_plugins_list, ctl_rules_list, ctl_rules_show, ctl_rules_tables, ctl_parts_list;
 ctl_run_fn ctl_action_dead_letters, ctl_orphans_list, ctl_orphans_move, ctl_orphans_purge;
 
 /* ---- command_conf.c ---- */

@@ -452,6 +452,23 @@ void ctl_rules_show(const struct ctl_request *r, struct ctl_reply *reply)
     free(id);
 }
 
+static void line_lookup_table(struct buffer *out, json_t *row)
+{
+    static const char *const fields[] = { "key", "source", "rows", "columns" };
+
+    ctl_print_value(out, json_object_get(row, "name"));
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        buffer_printf(out, " %s=", fields[i]);
+        ctl_print_value(out, json_object_get(row, fields[i]));
+    }
+    buffer_printf(out, "\n");
+}
+
+void ctl_rules_tables(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    list(r, reply, "/lookup_tables", "No lookup tables.", line_lookup_table);
+}
+
 static void line_part(struct buffer *out, json_t *row)
 {
     ctl_print_value(out, json_object_get(row, "type"));

@@ -1,4 +1,4 @@
-/* lookup_csv.c - the rows of a lookup table from CSV. Every value is text, unless its column is named as one of numbers. */
+/* lookup_csv.c - the rows of a lookup table from CSV. Every value is text, unless its column has another type. */
 #include <stdio.h>
 
 #include "bridge/rules/lookup/lookup_store.h"
@@ -18,6 +18,7 @@ struct reader {
     bool                 has_commas, has_points; /* some number proves this decimal mark */
     bool                 has_told_of_mark, has_told_of_hash;
     struct lookup_table *table;
+    struct lookup_types *types; /* NULL: only `is_number` counts */
     char                *error;
     text_problem_fn     *warn;
     void                *warn_arg;
@@ -87,45 +88,20 @@ static char decimal_mark_of(const struct reader *r)
     return r->csv.separator == ';' ? ',' : csv_decimal_mark(&r->csv);
 }
 
-/* An integer beyond 64 bits refers to its text. */
-static bool keep_digits(struct eval *e, const char *digits, struct value *out)
-{
-    struct view text = view_of(digits);
-    char       *copy = new_string(e, text.len, out);
-
-    if (copy)
-        memcpy(copy, text.p, text.len);
-    return copy != NULL;
-}
-
 static bool read_number(struct reader *r, struct eval *e, struct view column, struct view text, struct value *out)
 {
-    char        spelt[SPREADSHEET_NUMBER_MAX];
-    const char *wrong = text.len > 0 ? spreadsheet_spell_number(text, decimal_mark_of(r), spelt) : NULL;
-    double      real;
-    struct value kept;
-
     *out = (struct value){ .type = VALUE_NULL };
     if (text.len == 0)
         return true;
-    if (wrong && spreadsheet_is_ambiguous(text))
-        return eval_fail(
-            e, "%.*s is \"%.*s\"; remove the %s if it separates thousands, or write another number of decimals",
-            VIEW_ARG(column), VIEW_ARG(text), view_find(text, '.') < text.len ? "point" : "comma");
+    if (!lookup_read_number(e, column, text, decimal_mark_of(r), out))
+        return false;
     if (!r->has_commas && !r->has_points && !r->has_told_of_mark && r->csv.separator == ';' &&
         spreadsheet_is_ambiguous(text)) {
         r->has_told_of_mark = true;
         text_file_warn(&r->file, "%.*s is \"%.*s\", and the comma is read as a decimal mark", VIEW_ARG(column),
                        VIEW_ARG(text));
     }
-    if (!wrong && !keep_digits(e, spelt, &kept))
-        return false;
-    if (!wrong && integer_read(kept.string, out))
-        return true;
-    if (!wrong && text_is_number(view_of(spelt), &real))
-        return give_float(real, out);
-    return eval_fail(e, "%.*s is \"%.*s\"; write a number such as 1234.5, without a unit", VIEW_ARG(column),
-                     (int)min_size(text.len, 40), text.p);
+    return true;
 }
 
 static bool add_csv_row(struct reader *r, struct eval *e, struct view key_column)
@@ -142,7 +118,7 @@ static bool add_csv_row(struct reader *r, struct eval *e, struct view key_column
         if (m.key.len > 0)
             row.members[row.count++] = m;
     }
-    return lookup_add_row(e, r->table, key_column, &row);
+    return (!r->types || lookup_types_fit(r->types, e, &row)) && lookup_add_row(e, r->table, key_column, &row);
 }
 
 static size_t find_column(const struct reader *r, struct view name)
@@ -180,6 +156,7 @@ static enum status take_columns(struct reader *r, const struct conf_strings *num
             return text_file_fail(&r->file, "line %u: the header has the column %.*s twice", r->file.line,
                                   (int)min_size(name.len, 60), name.p);
         r->columns[r->column_count++] = keep_on_one_line(r, name);
+        r->is_number[i] = r->types && lookup_types_of(r->types, r->columns[i]) == LOOKUP_NUMBER;
     }
     for (size_t k = 0; k < numbers->count; k++) {
         size_t i = find_column(r, view_of(numbers->items[k]));
@@ -187,6 +164,8 @@ static enum status take_columns(struct reader *r, const struct conf_strings *num
         if (i == r->column_count)
             return text_file_fail(&r->file, "line %u: the header has no column %.60s", r->file.line, numbers->items[k]);
         r->is_number[i] = true;
+        if (r->types)
+            lookup_types_declare(r->types, r->columns[i], LOOKUP_NUMBER);
     }
     return ST_OK;
 }
@@ -221,12 +200,12 @@ static void read_rows(struct reader *r, struct view key_column)
 }
 
 struct lookup_table *lookup_read_csv(struct view name, struct view key_column, const struct conf_strings *numbers,
-                                     struct view bytes, text_problem_fn *warn, void *warn_arg,
-                                     char error[LOOKUP_ERROR_MAX])
+                                     struct lookup_types *types, struct view bytes, text_problem_fn *warn,
+                                     void *warn_arg, char error[LOOKUP_ERROR_MAX])
 {
     char              key[128];
     const char *const names[] = { key };
-    struct reader     r = { .table = lookup_table_new(name, key_column), .error = error, .warn = warn, .warn_arg = warn_arg };
+    struct reader     r = { .table = lookup_table_new(name, key_column), .types = types, .error = error, .warn = warn, .warn_arg = warn_arg };
     enum status       st = text_file_open_bytes(&r.file, bytes);
 
     error[0] = '\0';

@@ -38,7 +38,8 @@ struct lookup_table *lookup_read_file(const struct conf_lookup_table *c, uint64_
 
     if (text_file_open(&file, c->file) == ST_OK) {
         *hash = hash_settings(c, hash_bytes_seeded(file.rest.p, file.rest.len, reader_version_for(file.rest)));
-        table = lookup_read_csv(view_of(c->name), view_of(c->key), &c->numbers, file.rest, warn, warn_arg, error);
+        table =
+            lookup_read_csv(view_of(c->name), view_of(c->key), &c->numbers, nullptr, file.rest, warn, warn_arg, error);
     } else {
         (void)snprintf(error, LOOKUP_ERROR_MAX, "%.200s: %.150s", c->file, file.error);
     }
@@ -77,7 +78,7 @@ static enum status replicate_table(struct broker *b, const struct conf_lookup_ta
     buffer_printf(&key, "%s%cf%s", c->name, 0, b->node_name);
     if (!tables_get(b->state->tables, TABLES_LOOKUPS, buffer_view(&key), &before) ||
         !view_eq(buffer_view(&before), value)) {
-        st = lookup_store_replace(b, view_of(c->name), view_of(c->key), table, hash);
+        st = lookup_store_replace(b, view_of(c->name), view_of(c->key), table, VIEW_NONE, hash);
         st = st == ST_OK ? tables_put_wait(b->state->tables, TABLES_LOOKUPS, buffer_view(&key), value) : st;
     }
     buffer_fini(&key);

@@ -89,6 +89,16 @@ bool lookup_store_has(const struct broker *b, struct view name)
     return current_generation(b->state->tables, name) != 0;
 }
 
+bool lookup_store_types(const struct broker *b, struct view name, struct buffer *out)
+{
+    struct buffer key = { 0 };
+    uint64_t      generation = current_generation(b->state->tables, name);
+    bool          found = tables_get(b->state->tables, TABLES_LOOKUPS, make_key(&key, name, 't', generation), out);
+
+    buffer_fini(&key);
+    return found;
+}
+
 /* ---- writing ---- */
 
 struct writing {
@@ -150,13 +160,32 @@ static enum status delete_rows(struct tables *t, struct view prefix)
     return w.status;
 }
 
+/* What stays after a failure is never read. */
+static void delete_generation(struct tables *t, struct view name, uint64_t generation)
+{
+    struct buffer prefix = { 0 };
+
+    (void)delete_rows(t, make_key(&prefix, name, 'r', generation));
+    (void)delete_rows(t, make_key(&prefix, name, 't', generation));
+    buffer_fini(&prefix);
+}
+
+static void write_types(struct writing *w, struct view name, uint64_t generation, struct view types)
+{
+    struct view key = make_key(&w->key, name, 't', generation);
+
+    if (types.len > 0)
+        tables_request_put(request_with_room(w, key.len, types.len), TABLES_LOOKUPS, TABLES_ALWAYS, key, types);
+}
+
 enum status lookup_store_replace(const struct broker *b, struct view name, struct view key_column,
-                                 const struct lookup_table *rows, uint64_t generation)
+                                 const struct lookup_table *rows, struct view types, uint64_t generation)
 {
     struct writing w = { .tables = b->state->tables, .status = ST_OK };
     struct buffer  head = { 0 };
     uint64_t       before;
 
+    write_types(&w, name, generation, types);
     w.prefix_len = make_key(&w.key, name, 'r', generation).len;
     lookup_table_each(rows, write_row, &w);
     flush_rows(&w);
@@ -167,29 +196,34 @@ enum status lookup_store_replace(const struct broker *b, struct view name, struc
     if (w.status == ST_OK)
         w.status = tables_put_wait(w.tables, TABLES_LOOKUPS, make_key(&w.key, name, 'h', 0), buffer_view(&head));
     if (w.status == ST_OK && before != 0 && before != generation)
-        (void)delete_rows(w.tables, make_key(&w.key, name, 'r', before));    /* what stays is never read */
+        delete_generation(w.tables, name, before);
     if (w.status == ST_LIMIT && before != generation)
-        (void)delete_rows(w.tables, make_key(&w.key, name, 'r', generation));
+        delete_generation(w.tables, name, generation);
     buffer_fini(&w.key);
     buffer_fini(&head);
     return w.status;
 }
 
-enum status lookup_store_put(const struct broker *b, struct view name, struct view key, struct view record)
+enum status lookup_store_put(const struct broker *b, struct view name, struct view key, struct view record,
+                             struct view types)
 {
-    struct tables *t = b->state->tables;
-    uint64_t       generation = current_generation(t, name);
-    struct buffer  row = { 0 };
-    enum status    st;
+    struct writing w = { .tables = b->state->tables, .status = ST_OK };
+    uint64_t       generation = current_generation(w.tables, name);
+    struct tables_request *request;
 
     if (generation == 0)
         return ST_NOT_FOUND;
-    (void)make_key(&row, name, 'r', generation);
-    buffer_append_view(&row, key);
-    st = record.len > 0 ? tables_put_wait(t, TABLES_LOOKUPS, buffer_view(&row), record)
-                        : tables_delete_wait(t, TABLES_LOOKUPS, buffer_view(&row));
-    buffer_fini(&row);
-    return st;
+    write_types(&w, name, generation, types);
+    (void)make_key(&w.key, name, 'r', generation);
+    buffer_append_view(&w.key, key);
+    request = request_with_room(&w, buffer_len(&w.key), record.len);
+    if (record.len > 0)
+        tables_request_put(request, TABLES_LOOKUPS, TABLES_ALWAYS, buffer_view(&w.key), record);
+    else
+        tables_request_delete(request, TABLES_LOOKUPS, TABLES_ALWAYS, buffer_view(&w.key));
+    flush_rows(&w);
+    buffer_fini(&w.key);
+    return w.status;
 }
 
 enum status lookup_store_delete(const struct broker *b, struct view name)

@@ -5,11 +5,13 @@
  *   name NUL 'f' node              the hash of the file that this node has read last
  *   name NUL 'h'                   layout1 generation8 key column
  *   name NUL 'r' generation8 key   the row, as a record
+ *   name NUL 't' generation8       the types of its columns (lookup_types.h); not for a file, a stream or a table of 0.8.0
  *
  * A table is replaced by writing the rows of a new generation and then its head, so all nodes change from one whole table to the next.
  *
  * Threads    any that may wait, unless a function says otherwise.
  */
+#include "bridge/rules/lookup/lookup_types.h"
 #include "bridge/sql/lookup.h"
 #include "broker/lib/base/text_file.h"
 
@@ -24,21 +26,26 @@ enum { LOOKUP_ERROR_MAX = 400, LOOKUP_KEY_MAX = 1024, LOOKUP_ROW_MAX = 256 * 102
 /* Thread: main, when the store is ready. */
 void lookup_store_attach(struct broker *b);
 bool lookup_store_has(const struct broker *b, struct view name);
-/* Equal generations must have equal rows. */
+/* Appends the stored types. False: there are none. */
+bool lookup_store_types(const struct broker *b, struct view name, struct buffer *out);
+/* Equal generations must have equal rows. Empty `types` are not stored. */
 MUST_USE enum status lookup_store_replace(const struct broker *b, struct view name, struct view key_column,
-                                          const struct lookup_table *rows, uint64_t generation);
-/* ST_NOT_FOUND: there is no such table. An empty record deletes the row. */
-MUST_USE enum status lookup_store_put(const struct broker *b, struct view name, struct view key, struct view record);
+                                          const struct lookup_table *rows, struct view types, uint64_t generation);
+/* ST_NOT_FOUND: there is no such table. An empty record deletes the row. Empty `types` leave the stored ones. */
+MUST_USE enum status lookup_store_put(const struct broker *b, struct view name, struct view key, struct view record,
+                                      struct view types);
 MUST_USE enum status lookup_store_delete(const struct broker *b, struct view name);
 
 /* ---- lookup_csv.c ---- */
 
 /* Adds a row, which is a map. False: `error` says why it cannot be one. Thread: any. */
 MUST_USE bool lookup_add_row(struct eval *e, struct lookup_table *t, struct view key_column, const struct value *row);
-/* NULL: `error` names the line. A file with one bad row is refused whole. `warn` hears of all else, and may be NULL. Thread: any. */
+/* NULL: `error` names the line. A file with one bad row is refused whole. `warn` hears of all else. It and `types` may be NULL.
+ * Thread: any. */
 MUST_USE struct lookup_table *lookup_read_csv(struct view name, struct view key_column,
-                                              const struct conf_strings *numbers, struct view bytes,
-                                              text_problem_fn *warn, void *warn_arg, char error[LOOKUP_ERROR_MAX]);
+                                              const struct conf_strings *numbers, struct lookup_types *types,
+                                              struct view bytes, text_problem_fn *warn, void *warn_arg,
+                                              char error[LOOKUP_ERROR_MAX]);
 
 /* ---- lookup_files.c ---- */
 

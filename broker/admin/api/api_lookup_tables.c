@@ -76,6 +76,7 @@ void api_lookup_table_put(struct call *c)
     struct lookup_request r = request_of(c);
     char                 *rows = json_dumps(json_object_get(c->body, "rows"), JSON_COMPACT);
 
+    r.columns = json_object_get(c->body, "columns");
     reply_changed(c, &r,
                   lookup_admin_replace(&r, view_of(call_string(c, "key", "")), view_of(rows ? rows : "[]"), NULL));
     free(rows);
@@ -96,6 +97,23 @@ static void add_warning(void *response, unsigned line, const char *reason)
         http_response_header(r, "X-Import-Warning", text);
 }
 
+/* "line:text,max:number" as an object. An item without a type is refused later, by its name. */
+static json_t *declared_columns(struct view list)
+{
+    json_t *columns = json_object();
+
+    while (list.len > 0) {
+        struct view item = { list.p, view_find(list, ',') };
+        const char *colon = memrchr(item.p, ':', item.len);
+        size_t      name_len = colon ? (size_t)(colon - item.p) : item.len;
+        struct view type = view_skip(item, min_size(name_len + 1, item.len));
+
+        (void)json_object_setn_new(columns, item.p, name_len, json_stringn(type.p, type.len));
+        list = view_skip(list, min_size(item.len + 1, list.len));
+    }
+    return columns;
+}
+
 void api_lookup_table_import(struct call *c)
 {
     struct lookup_request r = request_of(c);
@@ -109,9 +127,11 @@ void api_lookup_table_import(struct call *c)
         columns[numbers.count++] = column;
     if (!upload_find(c->request, &name, &content))
         content = c->request->body;
+    r.columns = declared_columns(call_query(c, "columns"));
     r.warn = add_warning;
     r.warn_arg = c->response;
     reply_changed(c, &r, lookup_admin_replace(&r, call_query(c, "key_column"), content, &numbers));
+    json_decref(r.columns);
     free(list);
 }
 

@@ -64,6 +64,7 @@ let probe = null;
 
 let tags = new Map();    // path → ETag of what the current action has read
 let missing = { atMs: -1 };
+let importWarnings = "";
 
 // From here on, a change of a path is sent with If-Match if that path has been read.
 export function beginAction() {
@@ -72,6 +73,14 @@ export function beginAction() {
 
 // The nodes that an answer last had to do without, and when.
 export const lastMissing = () => missing;
+
+// What the last import did not take as it stood. It is returned once.
+export function takeImportWarnings() {
+    const all = importWarnings.split(/, (?=line \d+: )/).filter(Boolean);
+
+    importWarnings = "";
+    return all;
+}
 
 const resourceOf = (path) => path.split("?")[0];
 // A browser would resolve a name that is "." or ".." to another path. The API takes it with "=" in front.
@@ -133,6 +142,7 @@ export async function api(method, path, body, type = "application/json") {
     const [answer, text] = await exchange(method, path, body === undefined || body instanceof FormData || type !== "application/json" ? body : JSON.stringify(body), type);
 
     if (answer.headers.has("X-Missing-Nodes")) missing = { nodes: answer.headers.get("X-Missing-Nodes"), atMs: Date.now() };
+    if (answer.ok && answer.headers.has("X-Import-Warning")) importWarnings = answer.headers.get("X-Import-Warning");
     const json = (answer.headers.get("Content-Type") ?? "").startsWith("application/json");
     const content = text && json ? JSON.parse(text) : text;
 

@@ -8,6 +8,7 @@ import pytest
 from support.nodes.api import Api
 from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
+from support.nodes.ctl import ok
 from support.nodes.data_path import DataPath
 from support.nodes.federation_peers import client, send_all
 from support.waiting import eventually
@@ -28,6 +29,7 @@ def test_a_file_is_followed_and_a_bad_one_is_refused_whole(tmp_path):
         assert looked_up(b.api, "8") == {"line": "0042", "limit": None}
         assert looked_up(b.api, "7") == {"line": None, "limit": None}
         assert b.api.put("/lookup_tables/assets/rows/9", {}).status == 409
+        assert types_of(b.api, "assets") == {"Line": "text", "Max Temp": "number"}
 
         file.write_text("asset_id,line,max_temp\n9,north,70\n")
         eventually(lambda: looked_up(b.api, "9") == {"line": "north", "limit": 71})
@@ -127,6 +129,60 @@ def test_a_table_is_read_as_it_was_saved_or_refused_with_the_line():
             assert answer.status == 204 and b.api.get("/lookup_tables/a/rows").json["data"] == expected, text
             told = answer.headers.get("x-import-warning")
             assert warning in told if warning else told is None, text
+
+
+def types_of(api, name):
+    return next(table["columns"] for table in api.get("/lookup_tables").json if table["name"] == name)
+
+
+def test_an_edit_and_a_new_upload_keep_the_types_of_the_columns():
+    def upload(text, **query):
+        return b.api.post("/lookup_tables/a/import", text.encode(), key_column="id", **query)
+
+    def edit(**row):
+        answer = b.api.put("/lookup_tables/a/rows/1", row)
+        return b.api.get("/lookup_tables/a/rows/1").json if answer.status == 204 else answer.json["message"]
+
+    with DataPath() as b:
+        assert upload("id;Max Temp;line;on\n1;80,5;007;yes\n", numbers="max_temp", columns="on:boolean").status == 204
+        types = {"on": "boolean", "Max Temp": "number", "line": "text"}
+        assert types_of(b.api, "a") == types
+        assert edit(max_temp="", on="false") == {"id": "1", "max_temp": None, "on": False}
+        b.restart()
+        assert edit(max_temp="85,5")["max_temp"] == 85.5    # no row has a number now
+        assert edit(max_temp="85 °C").startswith('row "1": max_temp is "85 °C"')
+        assert "remove the comma" in edit(max_temp="1,250")
+        assert "line has the type number, and the column's is text" in edit(line=7)
+        assert edit(limits=[1, 2])["limits"] == [1, 2] and types_of(b.api, "a") == {**types, "limits": "json"}
+
+        assert upload("id,max_temp,line,on\n1,90,008,no\n2,,009,\n").status == 204
+        rows = [{"id": "1", "max_temp": 90, "line": "008", "on": False}, {"id": "2", "max_temp": None, "line": "009", "on": None}]
+        assert b.api.get("/lookup_tables/a/rows").json["data"] == rows and types_of(b.api, "a") == types
+        assert "line 3: max_temp is" in upload("id,max_temp\n1,90\n2,hot\n").json["message"]
+        assert "row 2: on has the type number" in b.api.put("/lookup_tables/a", {"key": "id", "rows": [{"id": 1}, {"id": 2, "on": 3}]}).json["message"]
+        assert "must be text, number" in upload("id,max_temp\n", columns="max_temp:float").json["message"]
+        assert b.api.get("/lookup_tables/a/rows").json["data"] == rows
+
+        assert upload("id,max_temp\n2,hot\n", columns="max_temp:text").status == 204
+        assert ok(b, "rules", "tables") == 'a key=id source=api rows=1 columns={"Max Temp":"text"}\n'
+        mixed = [{"id": 1, "v": 1, "w": 1}, {"id": 2, "v": "x", "w": None}]
+        assert b.api.put("/lookup_tables/m", {"key": "id", "rows": mixed}).status == 204
+        assert types_of(b.api, "m") == {"v": "any", "w": "number"} and b.api.get("/lookup_tables/m/rows").json["data"] == mixed
+
+
+def test_a_table_without_stored_types_has_those_of_its_rows(tmp_path):
+    """The table of a file is stored as release 0.8.0 stored all."""
+    file = tmp_path / "a.csv"
+    file.write_text("id,max,line\n1,,a\n2,5,b\n")
+    setting = f'rule_engine.lookup_tables.a {{ file = "{file}", key = id, numbers = [max] }}'
+    with DataPath(setting) as b:
+        file.write_text("id,max,line\n1,,a\n2,5,b\n3,,c\n")
+        eventually(lambda: b.api.get("/lookup_tables/a/rows/3").status == 200)    # a change comes through the store
+        b.write_conf(b.conf_file.read_text().replace(setting, ""))
+        ok(b, "conf", "reload")
+        assert types_of(b.api, "a") == {"line": "text", "max": "number"}
+        assert b.api.delete("/lookup_tables/a/rows/2").status == 204
+        assert b.api.put("/lookup_tables/a/rows/1", {"max": "hot"}).status == 400
 
 
 def test_pages_follow_the_changes_of_a_table():
