@@ -12,6 +12,7 @@
 #include "bridge/edge_node/edge_node.h"
 #include "bridge/integration.h"
 #include "bridge/queue/exactly_once.h"
+#include "bridge/queue/failed_inputs.h"
 #include "bridge/queue/handover.h"
 #include "bridge/queue/sink.h"
 #include "bridge/rules/feeds/direct_source.h"
@@ -51,6 +52,7 @@ static void on_tick(struct worker *w)
     outbox_tick(w);
     if (w->index == 0) {
         sinks_sample();
+        failed_inputs_tick(w);
         direct_source_tick(w);
         data_path_alarms_sample();
         log_feed_flush(w);
@@ -214,9 +216,20 @@ static void on_workers_ended(struct broker *b)
     rule_owners_close();
 }
 
+static json_t *metrics_of_rule(const char *id, const struct rule_counters *c)
+{
+    const struct sink *s = failed_inputs_of(id);
+    json_t            *metrics = rule_counters_json(c);
+
+    (void)json_object_update_new(
+        metrics, json_pack("{s:I, s:I}", "dead_letters", (json_int_t)(s ? atomic_load(&s->queue->failed) : 0),
+                           "dead_letters.dropped", (json_int_t)(s ? atomic_load(&s->dropped) : 0)));
+    return metrics;
+}
+
 static void add_metrics(void *arg, const char *id, struct rule_counters *c)
 {
-    (void)json_object_set_new(arg, id, rule_counters_json(c));
+    (void)json_object_set_new(arg, id, metrics_of_rule(id, c));
 }
 
 json_t *bridge_rule_metrics(void)
@@ -262,7 +275,7 @@ static void fill_report(void *arg, const char *id, struct rule_counters *c)
     struct rule_report *r = arg;
 
     if (!r->json && strcmp(id, r->id) == 0)
-        r->json = json_pack("{s:o, s:o, s:o, s:o}", "metrics", rule_counters_json(c), "failures",
+        r->json = json_pack("{s:o, s:o, s:o, s:o}", "metrics", metrics_of_rule(id, c), "failures",
                             rule_failures_json(&c->failures), "drops", rule_failures_json(&c->drops), "mismatches",
                             rule_failures_json(&c->mismatches));
 }
@@ -292,9 +305,12 @@ static void reset_one(void *arg, const char *id, struct rule_counters *c)
 
 bool bridge_rule_reset(const char *id)
 {
-    struct reset r = { .id = id };
+    struct reset       r = { .id = id };
+    const struct sink *letters = failed_inputs_of(id);
 
     rules_each(reset_one, &r);
+    if (letters)
+        (void)bridge_reset_action(view_of(letters->id));
     return r.done;
 }
 

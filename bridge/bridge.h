@@ -60,12 +60,15 @@ MUST_USE enum status bridge_probe(struct conf *conf, const char *node, enum brid
  * hour. */
 void bridge_end_trials(void);
 
-/* What an action's server refused, from number `from` on: { data, truncated? }. NULL: there is no such action.
+/* What an action's server refused, from number `from` on: { data, truncated? }. NULL: there is no such action. "rule:ID" in place of
+ * an action stands for the inputs for which that rule has failed.
  * Thread: as bridge_probe(), and so the next. */
 MUST_USE json_t *bridge_failed_records(struct view action, uint64_t from, unsigned limit);
-/* One, or all (0), goes to the queue again, or goes for good; how many did. */
-uint64_t bridge_retry_failed(const struct broker *b, struct view action, uint64_t n);
+/* One, or all (0), goes to the queue again, or goes for good; how many did. *refusal is set if a rule takes no more. */
+uint64_t bridge_retry_failed(const struct broker *b, struct view action, uint64_t n, const char **refusal);
 uint64_t bridge_purge_failed(const struct broker *b, struct view action, uint64_t n);
+/* Discards this node's dead letters of a rule, and logs that. */
+void bridge_forget_rule(const struct broker *b, const char *id);
 /* Discards the records and dead letters of its queue, logs that, and adds their number to *count. */
 MUST_USE enum status bridge_forget_action(const struct broker *b, struct view action, uint64_t *count);
 /* Whether this node has settings for it. */

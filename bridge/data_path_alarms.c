@@ -155,6 +155,13 @@ static void set_alarm(struct sink *s, enum queue_alarm which, bool active)
                              "commands were withheld after a restore; see `ctl actions dead-letters %s`, send again "
                              "those that have not run, then use `ctl actions purge %s`",
                              s->id, s->id);
+    else if (active && queue_is_of_failed_inputs(view_of(s->id)))
+        (void)alarm_activate(name, json_pack("{s:s}", "action", s->id),
+                             which == QUEUE_DEAD_LETTERS
+                                 ? "%s has failed for messages, which it keeps as dead letters; correct the rule, then "
+                                   "retry or delete them"
+                                 : "%s has dropped dead letters in the last 5 minutes, for lack of room",
+                             s->id);
     else if (active)
         (void)alarm_activate(name, json_pack("{s:s, s:I}", "action", s->id, "queuing", (json_int_t)sink_backlog(s).waiting),
                              "action %s %s", s->id, alarms[which].text);

@@ -6,8 +6,10 @@
 #include "bridge/integration.h"
 #include "bridge/queue/dead_letters.h"
 #include "bridge/queue/errand.h"
+#include "bridge/queue/failed_inputs.h"
 #include "bridge/queue/queue_move.h"
 #include "bridge/queue/replication.h"
+#include "bridge/rules/rule_retry.h"
 #include "bridge/rules/trial.h"
 #include "bridge/sql/record.h"
 #include "broker/core/broker.h"
@@ -92,8 +94,8 @@ json_t *bridge_failed_records(struct view action, uint64_t from, unsigned limit)
     char                    error[100];
     json_t                 *rows;
 
-    if (!s || !s->queue)
-        return NULL;
+    if (!s || !s->queue)    /* a rule may have failed only on other nodes */
+        return queue_is_of_failed_inputs(action) ? json_pack("{s:[]}", "data") : NULL;
     dead_letters_read(s->queue, from, &page);
     if ((led = sink_led_queue(s)) != NULL)
         dead_letters_read(led, from, &page);
@@ -143,11 +145,13 @@ static uint64_t run_on_queues(const struct broker *b, errand_fn *put, struct vie
     return run_command(b, put, s->queue, 0) + run_command(b, put, used_replica(s), 0);
 }
 
-uint64_t bridge_retry_failed(const struct broker *b, struct view action, uint64_t n)
+uint64_t bridge_retry_failed(const struct broker *b, struct view action, uint64_t n, const char **refusal)
 {
     struct sink  *s = sink_find(action);
     struct queue *led;
 
+    if (queue_is_of_failed_inputs(action))    /* a part of a path ends with a NUL */
+        return rule_retry(b, action.p + strlen(QUEUE_OF_FAILED_INPUTS), n, refusal);
     if (n > 0 || !s || !s->queue)
         return run_on_queues(b, queue_put_retry, action, n);
     led = sink_led_queue(s);
@@ -185,6 +189,15 @@ enum status bridge_forget_action(const struct broker *b, struct view action, uin
         log_warn(NULL, "action_queue_discarded action=%s count=%llu", s->id,
                  (unsigned long long)local_count + replicated_count);
     return st;
+}
+
+void bridge_forget_rule(const struct broker *b, const char *id)
+{
+    struct sink *s = failed_inputs_of(id);
+    uint64_t     count = 0;
+
+    if (s)
+        (void)!bridge_forget_action(b, view_of(s->id), &count);    /* what stays keeps its alarm */
 }
 
 bool bridge_has_action(struct view action)

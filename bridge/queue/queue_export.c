@@ -54,7 +54,8 @@ static void put_name(void *answer, struct queue *q)
 {
     uint64_t waiting = atomic_load(&q->waiting);
 
-    if (waiting + atomic_load(&q->failed) == 0 || queue_is_of_rule(view_of(q->name)))
+    if (waiting + atomic_load(&q->failed) == 0 || queue_is_of_rule(view_of(q->name)) ||
+        queue_is_of_failed_inputs(view_of(q->name)))
         return;
     put_le_view(answer, view_of(q->name), 2);
     put_le(answer, waiting, 8);

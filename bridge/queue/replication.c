@@ -232,7 +232,7 @@ bool sink_is_orphaned(struct sink *s)
 {
     struct sink_backlog b;
 
-    if (!s->queue || atomic_load(&s->is_known))
+    if (!s->queue || atomic_load(&s->is_known) || queue_is_of_failed_inputs(view_of(s->id)))
         return false;
     b = sink_backlog(s);
     return b.waiting + b.failed > 0;

@@ -300,7 +300,7 @@ static enum action_outcome publish(const struct republish *r, const struct actio
         return ACTION_FAILED;
     if (call->event && call->event->replay)
         props_put_pair(props, VIEW("replay-id"), view_of(call->event->replay->id));
-    if (is_true(&retain) && !rule_event_is_past(call->event))
+    if (is_true(&retain) && !rule_event_is_past(call->event) && !(call->event && call->event->retry.attempts))
         parts.flags |= MESSAGE_RETAIN;
     parts.props = buffer_view(props);
     parts.qos = qos_of(&qos);

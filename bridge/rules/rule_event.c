@@ -617,6 +617,26 @@ bool rule_event_all(struct eval *e, void *source, struct value *out)
     return true;
 }
 
+struct sparkplug_index *rule_event_birth(const struct rule_event *event)
+{
+    if (event->has_own_birth)
+        return sparkplug_index_ref(event->birth);
+    return event->message ? sparkplug_current_birth(message_topic(event->message)) : nullptr;
+}
+
+bool rule_event_input(struct eval *e, struct rule_event *event, struct value *out)
+{
+    struct view key;
+
+    if (event->record.p)
+        return record_get(e, event->record, &key, out);
+    event->rule_id = "";
+    if (!rule_event_all(e, event, out))
+        return false;
+    out->count--;    /* metadata, the last one, is of the rule that will run */
+    return true;
+}
+
 bool rule_event_keep(struct eval *e, struct rule_event *event, struct view key, struct buffer *out)
 {
     struct value all;
@@ -625,11 +645,8 @@ bool rule_event_keep(struct eval *e, struct rule_event *event, struct view key, 
         buffer_append_view(out, event->record);
         return true;
     }
-    event->rule_id = "";
-    if (!rule_event_all(e, event, &all))
-        return false;
-    all.count--;    /* metadata, the last one, is of the rule that will run */
-    return record_put(out, key, &all) || eval_fail(e, "an event nested too deeply");
+    return rule_event_input(e, event, &all) &&
+           (record_put(out, key, &all) || eval_fail(e, "an event nested too deeply"));
 }
 
 /* What the document of an alarm has (rule_watch.c). */

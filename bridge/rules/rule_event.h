@@ -34,6 +34,13 @@ struct rule_replay {
     bool   is_chosen[];    /* for each action of the rule */
 };
 
+/* Of an event that comes from a dead letter (rule_retry.h). */
+struct rule_event_retry {
+    uint64_t first_ms;    /* Unix time of the first failure */
+    uint32_t attempts;    /* that have failed; 0: the event is no retry */
+    uint8_t  action;      /* the only one to run, from 1; 0: all */
+};
+
 struct rule_event {
     enum event_type           type;
     const char               *node;
@@ -62,6 +69,8 @@ struct rule_event {
     struct result_series     *series;        /* while the results of a FOREACH go to its actions; else NULL */
     struct sparkplug_index   *birth;         /* NULL: the message had none */
     const struct rule_replay *replay;        /* NULL, unless it comes from a stream's past */
+    struct rule_event_retry   retry;
+    uint64_t                  kept_failures; /* of the current rule: a bit for its statement, and one for each action */
     uint64_t                  stamp_us;      /* MESSAGE_PUBLISH: its origin stamp in a stream, which gives it its identity; or 0 */
     struct result_identity    identity;      /* of the records that are made of it */
     bool                      is_resent;     /* WINDOW_CLOSED: the result was given before */
@@ -102,5 +111,9 @@ bool rule_event_all(struct eval *e, void *event, struct value *out);
 /* Encoded properties of MQTT 5.0 as rules see them, a map with room for two more members. */
 MUST_USE bool rule_event_properties(struct eval *e, struct view encoded, struct value *out);
 
+/* A reference to the Sparkplug birth that describes its message, or NULL. */
+struct sparkplug_index *rule_event_birth(const struct rule_event *event);
+/* The columns that a later struct rule_event needs as its `record`. It clears `rule_id`. */
+MUST_USE bool rule_event_input(struct eval *e, struct rule_event *event, struct value *out);
 /* Appends all its columns as a record (record.h), for when it is past: what a later struct rule_event has as `record`. */
 MUST_USE bool rule_event_keep(struct eval *e, struct rule_event *event, struct view key, struct buffer *out);

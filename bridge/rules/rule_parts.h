@@ -102,5 +102,9 @@ void         rule_rest(void);
 /* What is published from now on follows so many rules that have ended, besides those at work. */
 void rule_inherit_depth(unsigned depth);
 
-/* rule_run.c: as rules_run(), for one rule without state and a message, outside any other rule. */
+/* rule_run.c: as rules_run(), for one rule without state, outside any other rule. */
 void rules_run_one(const struct rule_set *set, const struct rule_pass *p);
+/* NULL: there is none, or it is disabled or invalid. `set` may be NULL. */
+const struct rule *rule_find_running(const struct rule_set *set, const char *id);
+/* Whether its actions can take results of the past now. `is_chosen` has a flag for each, or is NULL for all. */
+bool rule_has_room(struct worker *w, const struct rule *r, const bool *is_chosen);

@@ -13,13 +13,11 @@
 #include "bridge/rules/replay_births.h"
 #include "bridge/rules/rule_loss.h"
 #include "bridge/rules/rule_parts.h"
-#include "bridge/rules/rule_slow.h"
 #include "bridge/rules/stateful/window_memory.h"
 #include "bridge/sql/schema/sparkplug_birth.h"
 #include "bridge/sql/stateful/engine.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/stream/collection.h"
-#include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
@@ -63,15 +61,6 @@ static int64_t min_ms(int64_t a, int64_t b)
 }
 
 /* ---- the rule ---- */
-
-static const struct rule *running_rule(const struct rule_set *set, const char *id)
-{
-    for (size_t i = 0; set && i < set->count; i++) {
-        if (strcmp(set->rules[i].id, id) == 0)
-            return &set->rules[i];
-    }
-    return NULL;
-}
 
 static bool names_action(const json_t *wanted, const struct rule *r, size_t i)
 {
@@ -128,14 +117,14 @@ static bool needs_births(const struct rule_set *set, const struct rule *r)
 
 const char *bridge_rule_replay_refusal(const char *id, const json_t *actions)
 {
-    return refusal_of(running_rule(rules_in_force(), id), actions);
+    return refusal_of(rule_find_running(rules_in_force(), id), actions);
 }
 
 struct bridge_replay *bridge_replay_new(struct worker *w, const struct replay_choice *choice, struct replay_times times,
                                         const char **refusal)
 {
     const struct rule_set *set = rules_in_force();
-    const struct rule     *r = running_rule(set, choice->rule_id);
+    const struct rule     *r = rule_find_running(set, choice->rule_id);
     struct bridge_replay  *p;
 
     *refusal = refusal_of(r, choice->actions);
@@ -167,7 +156,7 @@ void bridge_replay_free(struct bridge_replay *p)
 const char *bridge_replay_follow_rule(struct bridge_replay *p)
 {
     const struct rule_set *set = rules_in_force();
-    const struct rule     *r = running_rule(set, p->rule->id);
+    const struct rule     *r = rule_find_running(set, p->rule->id);
     const char            *refusal = refusal_of(r, p->actions);
     struct rule_set       *before = p->set;
 
@@ -194,19 +183,6 @@ bool bridge_replay_has_state(const struct bridge_replay *p)
 int64_t bridge_replay_done_ms(const struct bridge_replay *p)
 {
     return p->times.done_ms;
-}
-
-static bool has_room(const struct bridge_replay *p)
-{
-    const struct rule *r = p->rule;
-
-    for (size_t i = 0; i < r->action_count; i++) {
-        enum sink_room room = p->mark->is_chosen[i] ? action_room(r->actions[i]) : SINK_HAS_ROOM;
-
-        if (room == SINK_REFUSES || room == SINK_IS_ISOLATED)
-            return false;
-    }
-    return !publish_disk_is_full(p->worker) && !(sql_is_slow(r->sql) && slow_rules_are_full());
 }
 
 /* The rule counts as at work, so that its live state does not read what its actions publish. */
@@ -385,7 +361,7 @@ static enum bridge_replayed catch_up(struct bridge_replay *p)
 {
     if (!p->is_busy)
         return REPLAY_TAKEN;
-    if (!has_room(p))
+    if (!rule_has_room(p->worker, p->rule, p->mark->is_chosen))
         return REPLAY_NO_ROOM;
     run_steps(p);
     if (!p->is_busy && !p->is_ending)
@@ -427,7 +403,7 @@ enum bridge_replayed bridge_replay_message(struct bridge_replay *p, const struct
         replay_births_note(&p->births, m);
     if (!selects(p, &event))
         return REPLAY_NOT_SELECTED;
-    if (!has_room(p))
+    if (!rule_has_room(p->worker, p->rule, p->mark->is_chosen))
         return REPLAY_NO_ROOM;
     rule_event_stamp(&event, collection_stamp_of(m));
     event.has_own_birth = true;

@@ -11,12 +11,14 @@
 #include "bridge/rules/rule_loss.h"
 #include "bridge/rules/rule_memo.h"
 #include "bridge/rules/rule_parts.h"
+#include "bridge/rules/rule_retry.h"
 #include "bridge/rules/rule_slow.h"
 #include "bridge/rules/stateful/owners.h"
 #include "bridge/rules/stateful/rule_input.h"
 #include "broker/core/broker.h"
 #include "broker/core/durable/stream/collection.h"
 #include "broker/core/hook.h"
+#include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
@@ -120,11 +122,15 @@ static struct view topic_of(const struct rule_event *event)
     return event->message ? message_topic(event->message) : VIEW_NONE;
 }
 
-static void fail_action(const struct rule_pass *p, const struct action *a, enum action_outcome outcome,
+/* A full or disabled queue drops by its own settings, but a retry gives up nothing. */
+static void fail_action(const struct rule_pass *p, size_t i, enum action_outcome outcome,
                         const struct action_call *call)
 {
-    bool has_queue = action_has_queue(a); /* which notes its own loss */
+    bool has_queue = action_has_queue(p->rule->actions[i]); /* which notes its own loss */
+    bool is_rules_fault = outcome == ACTION_FAILED || outcome == ACTION_OUT_OF_SERVICE;
 
+    if (p->event->retry.attempts > 0 || (is_rules_fault && !call->recursive))
+        rule_retry_keep(p, i + 1, call->eval->error);
     rule_report_action_failure(p->rule, topic_of(p->event), has_queue, outcome, call->eval->error);
     if (!has_queue && !call->recursive)
         feeds_note_republish_failure(p->worker, p->rule->id);
@@ -180,13 +186,15 @@ void rule_act(void *arg, struct eval *e, const struct value *selected)
 
         if (UNLIKELY(p->event->replay) && !p->event->replay->is_chosen[i])
             continue;
+        if (UNLIKELY(p->event->retry.action) && p->event->retry.action != i + 1)
+            continue;
         outcome = action_run(p->rule->actions[i], &call);
         if (outcome == ACTION_DONE) {
             rule_count(counters, RULE_ACTIONS_SUCCESS);
             hook_rule_traced(p->worker, p->rule->id, "action_success", VIEW_NONE);
             continue;
         }
-        fail_action(p, p->rule->actions[i], outcome, &call);
+        fail_action(p, i, outcome, &call);
         (void)eval_recover(e);    /* the next action, or the next result, may work */
     }
 }
@@ -202,6 +210,7 @@ void rule_settle(const struct rule_pass *p, enum sql_outcome outcome, const char
         hook_rule_traced(p->worker, p->rule->id, "sql_yielded_no_result", VIEW_NONE);
         break;
     case SQL_FAILED:
+        rule_retry_keep(p, 0, why);
         rule_report_failure(p->rule, topic_of(p->event), why);
         feeds_note_failure(p->worker, p->rule->id);
         hook_rule_traced(p->worker, p->rule->id, "sql_failed", view_of(why));
@@ -263,6 +272,7 @@ static inline void run_rule(const struct rule_set *set, const struct rule_pass *
         return;
     running.at_work.ids[running.at_work.count - 1] = p->event->rule_id = r->id;
     p->event->results = 0;
+    p->event->kept_failures = 0;
     e->spent = 0;    /* the arena goes on: the payload's JSON lies there */
     rule_count(r->counters, RULE_MATCHED);
     metric_inc(METRIC_RULES_MATCHED);
@@ -282,8 +292,28 @@ void rules_run_one(const struct rule_set *set, const struct rule_pass *p)
 {
     struct sql_input in = { rule_event_column, rule_event_all, p->event };
 
-    run_rule(set, p, &in, eval_take(EVAL_BYTES + 16 * (size_t)p->event->message->payload_len));
+    run_rule(set, p, &in, eval_take(EVAL_BYTES + 16 * rule_event_input_bytes(p->event)));
     running.at_work.count--;
+}
+
+const struct rule *rule_find_running(const struct rule_set *set, const char *id)
+{
+    for (size_t i = 0; set && i < set->count; i++) {
+        if (strcmp(set->rules[i].id, id) == 0)
+            return &set->rules[i];
+    }
+    return nullptr;
+}
+
+bool rule_has_room(struct worker *w, const struct rule *r, const bool *is_chosen)
+{
+    for (size_t i = 0; i < r->action_count; i++) {
+        enum sink_room room = !is_chosen || is_chosen[i] ? action_room(r->actions[i]) : SINK_HAS_ROOM;
+
+        if (room == SINK_REFUSES || room == SINK_IS_ISOLATED)
+            return false;
+    }
+    return !publish_disk_is_full(w) && !(sql_is_slow(r->sql) && slow_rules_are_full());
 }
 
 void rules_run(struct worker *w, struct rule_event *event)

@@ -46,6 +46,7 @@ struct slow_run {
     struct result_identity identity;
     struct record_source source;
     struct rule_replay *replay;      /* a copy; or NULL */
+    struct rule_event_retry retry;
     char               *key;
     struct buffer       event;       /* its columns, as record.h has them */
     size_t              bytes;
@@ -135,6 +136,7 @@ static struct rule_event event_of(const struct slow_run *r)
                                 .has_own_birth = r->has_own_birth,
                                 .birth = r->birth,
                                 .replay = r->replay,
+                                .retry = r->retry,
                                 .identity = r->identity,
                                 .rule_id = r->rule->id };
 }
@@ -323,16 +325,6 @@ void slow_rules_worker_stopped(void)
 
 /* ---- from the worker ---- */
 
-/* The next birth may arrive before the evaluation begins. */
-static void keep_birth(struct slow_run *r, const struct rule_event *event)
-{
-    r->has_own_birth = event->message != NULL;
-    if (event->has_own_birth)
-        r->birth = sparkplug_index_ref(event->birth);
-    else if (event->message)
-        r->birth = sparkplug_current_birth(message_topic(event->message));
-}
-
 static struct slow_run *run_new(const struct rule_set *set, const struct rule_pass *p, const struct rule_causes *causes)
 {
     struct slow_run *r = mem_zalloc(sizeof(*r));
@@ -352,7 +344,9 @@ static struct slow_run *run_new(const struct rule_set *set, const struct rule_pa
     r->causes = *causes;
     for (unsigned i = 0; i + 1 < causes->count; i++)    /* of another set, perhaps */
         r->causes.ids[i] = mem_strdup(causes->ids[i]);
-    keep_birth(r, p->event);
+    r->has_own_birth = p->event->message || p->event->has_own_birth;
+    r->birth = rule_event_birth(p->event);    /* the next one may arrive before the evaluation begins */
+    r->retry = p->event->retry;
     buffer_init(&r->event);
     buffer_init(&r->results);
     return r;

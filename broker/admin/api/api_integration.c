@@ -664,23 +664,27 @@ void api_action_failed(struct call *c)
 }
 
 /* One of the node that is asked or named, or all there are. */
-static void treat_failed(struct call *c, uint64_t (*treat)(const struct broker *b, struct view action, uint64_t n))
+static void treat_failed(struct call *c, bool is_retry)
 {
     enum { WAIT_MS = 120000 }; /* a retry writes every record to the log again */
     uint64_t    id = call_query_number(c, "id", 0), count;
-    const char *node = call_query(c, "node").p;
+    const char *node = call_query(c, "node").p, *refusal = nullptr;
     json_t     *others, *one;
     size_t      i;
 
     if ((node && elsewhere_by_name(c, node, WAIT_MS)) || elsewhere_by_query(c))
         return;
-    count = treat(c->broker, c->path[0], id);
+    count = is_retry ? bridge_retry_failed(c->broker, c->path[0], id, &refusal)
+                     : bridge_purge_failed(c->broker, c->path[0], id);
     others = id || node ? NULL : elsewhere_documents_within(c, NULL, NULL, WAIT_MS);
     json_array_foreach(others, i, one)
         count += (uint64_t)json_integer_value(json_object_get(json_object_get(one, "document"), "count"));
     json_decref(others);
-    reply_json(c, 200, json_pack("{s:I}", "count", (json_int_t)count));
+    if (refusal)
+        reply_error(c, 409, "CONFLICT", "%s (%llu dead letters were retried)", refusal, (unsigned long long)count);
+    else
+        reply_json(c, 200, json_pack("{s:I}", "count", (json_int_t)count));
 }
 
-void api_action_failed_retry(struct call *c) { treat_failed(c, bridge_retry_failed); }
-void api_action_failed_purge(struct call *c) { treat_failed(c, bridge_purge_failed); }
+void api_action_failed_retry(struct call *c) { treat_failed(c, true); }
+void api_action_failed_purge(struct call *c) { treat_failed(c, false); }

@@ -10,16 +10,11 @@
 
 static bool is_gauge(const char *name)
 {
-    static const char *const gauges[] = { "enable",
-                                          "status",
-                                          "inflight",
-                                          "queuing",
-                                          "queuing_bytes",
-                                          "failed_records",
-                                          "queuing_unreplicated",
-                                          "state_bytes",
-                                          "state_max_bytes",
-                                          "state_clock_bytes" };
+    static const char *const gauges[] = {
+        "enable",        "status",          "inflight",         "queuing",
+        "queuing_bytes", "failed_records",  "dead_letters",     "queuing_unreplicated",
+        "state_bytes",   "state_max_bytes", "state_clock_bytes"
+    };
 
     for (size_t i = 0; i < ARRAY_LEN(gauges); i++)
         if (strcmp(name, gauges[i]) == 0)

@@ -84,12 +84,13 @@ def test_a_rule_that_fails_or_drops_input():
             rule("mean", 'SELECT avg(payload.t) AS t FROM "late" TIMESTAMP BY payload.ts GROUP BY TumblingWindow(second, 2)'))
     with DataPath(conf) as b:
         b.publish("plc", ("plc", b'{"t": 1}\0'), ("late", {"t": 1, "ts": 1100000000000}), ("late", {"t": 1, "ts": 1000000000000}))
-        eventually(lambda: data_path_alarms(b) == {"rule_failing/parse", "rule_dropping/mean"})
+        eventually(lambda: data_path_alarms(b) == {"rule_failing/parse", "action_dead_letters/rule:parse", "rule_dropping/mean"})
         assert b.alarms()["rule_failing/parse"].endswith("the payload is not JSON")
         assert 'emqx_alarms_active{name="rule_failing"} 1' in b.api.get("/prometheus/stats").text
         assert 'emqx_rule_failed_exception{id="parse"} 1' in b.api.get("/prometheus/data_integration").text
 
         b.change('FROM "plc" """', 'FROM "plc" """, enable = false')
+        assert b.api.delete("/actions/rule:parse/failed").json == {"count": 1}
         eventually(lambda: data_path_alarms(b) == {"rule_dropping/mean"})
         metrics = b.api.get("/rules/parse/metrics").json["metrics"]
         assert (metrics["matched"], metrics["failed.exception"], metrics["actions.total"]) == (1, 1, 0)

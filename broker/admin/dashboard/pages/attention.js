@@ -17,6 +17,7 @@ const CAUSES = [
     ["disabled/", "Its queued records are not sent.", "Enable the action, or delete it."],
     ["backlog/", "Records arrive late, or are dropped when the queue is full.", "Open the action for its last error, and repair or speed up its target."],
     ["stored", "They are dropped when their retention period ends.", "Repair or speed up the subscriber, or end its session."],
+    ["dead/rule:", "The rule has failed for these messages. They are kept while the disk has room.", "Correct the rule, and retry them on its page."],
     ["dead/", "The target has refused these records. They are kept.", "Read their reasons, repair the cause, and retry them."],
     ["refused", "The client's messages do not arrive.", "Open the client for the cause, and correct the device or the rule that refuses it."],
 ];

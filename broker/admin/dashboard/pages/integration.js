@@ -85,14 +85,17 @@ async function create(place, kind) {
             kind === "connectors" ? "" : undefined));
 }
 
-async function deadLetters(place, id) {
+// `id` is that of an action, or "rule:NAME".
+export async function deadLetters(place, id) {
     const path = `${at("actions", id)}/failed`;
     const { data } = await get(path, { limit: DEAD_LETTERS_SHOWN });
+    const isRule = id.startsWith("rule:");
     const one = (letter) => `?${new URLSearchParams({ node: letter.node, id: letter.id })}`;
 
     return card("Dead letters", data.length > 0 && h("div.bar", {}, button(place, "Retry all", () => api("POST", `${path}/retry`)),
-        button(place, "Purge all", () => api("DELETE", path), { kind: "danger", sure: "Delete all dead letters of this action?" })),
-    data.length > 0 && h("p", {}, h("small", {}, "Retry queues a record anew. If it is refused again, it returns here, and its attempts count from that retry.")),
+        button(place, "Purge all", () => api("DELETE", path), { kind: "danger", sure: `Delete all dead letters of this ${isRule ? "rule" : "action"}?` })),
+    data.length > 0 && h("p", {}, h("small", {}, isRule ? "Save the corrected rule first. Retry runs only this rule, and a message for which it fails again returns here."
+        : "Retry queues a record anew. If it is refused again, it returns here, and its attempts count from that retry.")),
     table([
         ["Last attempt", (l) => when(l.last_at)], ["Attempts", (l) => number(l.attempts), "number"], ["Reason", (l) => l.reason],
         ["Record", (l) => h("details", {}, h("summary", {}, "Show"), h("pre", {}, JSON.stringify(l.record, null, 2)))],

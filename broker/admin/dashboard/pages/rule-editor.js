@@ -6,7 +6,7 @@ import { labelOf, sectionControl } from "../fields.js";
 import { loadLocks, lockNotice, lockWithin } from "../locks.js";
 import { sqlEditor, writeSql } from "../sql-editor.js";
 import { guard, markChanged, markSaved } from "../unsaved.js";
-import { at, idOf, state } from "./integration.js";
+import { at, deadLetters, idOf, state } from "./integration.js";
 import { openActionDialog } from "./new-action.js";
 import { ASSETS, RULE_EXAMPLES } from "./rule-examples.js";
 import { RULE_COUNTERS } from "./rules.js";
@@ -149,7 +149,7 @@ function tester(events, readSql, readActions) {
     };
 }
 
-async function counters(id) {
+async function counters(place, id) {
     const { metrics, node_metrics: nodes } = await get(`${at("rules", id)}/metrics`);
     const reasons = (key, title, detail) => {
         const rows = nodes.flatMap((part) => (part[key] ?? []).map((row) => ({ node: part.node, ...row })));
@@ -160,9 +160,10 @@ async function counters(id) {
     const limit = metrics["state.max_bytes"];
 
     return [h("div.tiles", {}, RULE_COUNTERS.map(([title, key]) => tile(title, number(metrics[key]))),
+        metrics["dead_letters.dropped"] > 0 && tile("Dead letters dropped", number(metrics["dead_letters.dropped"])),
         limit > 0 && tile("State in use", `${Math.round(100 * metrics["state.bytes"] / limit)} %`)),
     reasons("failures", "Recent failures", "Example"), reasons("drops", "Dropped or adjusted readings", "Time less arrival"),
-    reasons("mismatches", "Values of another type", "Last value")];
+    reasons("mismatches", "Values of another type", "Last value"), metrics.dead_letters > 0 && await deadLetters(place, `rule:${id}`)];
 }
 
 const readAgain = (id) => get(at("rules", id)).catch((error) => {
@@ -226,10 +227,10 @@ export async function editRule(place, id) {
         goTo("rules");
     }));
     test.follow();
-    const figures = h("div", {}, id && await counters(id));
+    const figures = h("div", {}, id && await counters(place, id));
 
     place.append(crumbs("rules", "Rules", id || "New rule"), figures, h("div.columns", {}, form, mayChange() && test.element));
-    if (id) poll(place, COUNTERS_EVERY_MS, async () => update(figures, await counters(id)));
+    if (id) poll(place, COUNTERS_EVERY_MS, async () => update(figures, await counters(place, id)));
     readSql = await sqlEditor(area, () => [...eventOf(events, sourceOf(readSql())).columns, ...events.map((e) => e.event), ...functions], () => {
         markChanged(form);
         test.follow();
