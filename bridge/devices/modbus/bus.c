@@ -152,7 +152,7 @@ static uint64_t timeout_of(const struct bus *b, const struct job *j)
     uint64_t timeout_ms = j->unit->settings->timeout_ms;
 
     if (b->character_us) /* the request and the longest answer that it can have take their time too */
-        return timeout_ms + (j->pdu.len + 8u + (j->kind == JOB_POLL ? min_u32(2u * j->block->range.count, 250) : 8u)) *
+        return timeout_ms + (j->pdu.len + 8u + (j->block ? min_u32(2u * j->block->range.count, 250) : 8u)) *
                                 (uint64_t)b->character_us / 1000;
     if (j->kind == JOB_PROBE && j->unit->state == UNIT_SUSPECT && b->round_trip_us)
         return min_u64(timeout_ms, max_u64(SUSPECT_MIN_MS, 4 * overdue_ms(b)));

@@ -34,7 +34,7 @@ struct unit {
     bool          suspect_was_queued; /* behind a request that got no answer either */
 
     struct request *request; /* the one being served */
-    uint32_t        request_tag;
+    struct plan     unread;  /* of a REQUEST_READ: the blocks that are left. Its `tags` are null otherwise */
     bool            request_is_sent;
     bool            has_served; /* its last job was for a request */
 
@@ -45,7 +45,7 @@ struct job {
     struct node       link; /* of its bus, oldest first */
     struct unit      *unit; /* NULL: it has been removed */
     enum job_kind     kind;
-    struct block     *block;  /* JOB_POLL */
+    struct block     *block;  /* JOB_POLL, and JOB_REQUEST for a read */
     uint32_t          probed; /* JOB_PROBE */
     uint64_t          number; /* on the bus; its low bits are the transaction identifier */
     uint8_t           unit_id;

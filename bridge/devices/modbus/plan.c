@@ -13,7 +13,7 @@ static uint32_t end_of(struct modbus_range r)
 
 static uint64_t place_of(const struct planned_tag *t)
 {
-    return (uint64_t)t->period_ms << 32 | (uint64_t)t->point.range.table << 24 | (uint64_t)t->point.range.address << 8 |
+    return (uint64_t)t->group << 32 | (uint64_t)t->point.range.table << 24 | (uint64_t)t->point.range.address << 8 |
            t->point.range.count;
 }
 
@@ -53,7 +53,7 @@ static bool can_take(const struct plan *p, const struct block *b, const struct p
 
     if (last->is_failing || t->is_failing)
         return place_of(last) == place_of(t);
-    return t->period_ms == b->period_ms && r.table == b->range.table && r.address <= end_of(b->range) + max_hole &&
+    return t->group == last->group && r.table == b->range.table && r.address <= end_of(b->range) + max_hole &&
            end_of(r) - b->range.address <= (r.table >= MODBUS_COIL ? MODBUS_BITS_MAX : MODBUS_REGISTERS_MAX);
 }
 
@@ -79,29 +79,59 @@ void plan_merge(struct plan *p)
     }
 }
 
-void plan_init(struct plan *p, const struct device_settings *s, uint64_t now_ms)
+static void add_tags(struct plan *p, const struct tag *tags, uint32_t count, uint32_t max_hole)
 {
-    struct block *all;
-
-    p->tags = mem_zalloc((s->tag_count + 1) * sizeof(*p->tags));
-    p->tag_count = 0;
-    p->max_hole = (uint32_t)s->max_hole;
+    *p = (struct plan){ .tags = mem_zalloc((count + 1) * sizeof(*p->tags)), .max_hole = max_hole };
     list_init(&p->blocks);
-    for (uint32_t i = 0; i < s->tag_count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         struct planned_tag *t = &p->tags[p->tag_count];
         struct buffer       why = { 0 };
         const char         *key;
 
         t->tag = i;
-        t->period_ms = s->tags[i].period_ms;
-        p->tag_count += modbus_point_of(&s->tags[i], &t->point, &key, &why);
+        t->group = t->period_ms = tags[i].period_ms;
+        p->tag_count += modbus_point_of(&tags[i], &t->point, &key, &why);
         buffer_fini(&why);
     }
+}
+
+static void make_blocks(struct plan *p, uint64_t due_ms)
+{
+    struct block *all;
+
     qsort(p->tags, p->tag_count, sizeof(*p->tags), compare_tags);
-    all = new_block(p, 0, &(struct block){ .due_ms = now_ms });
+    all = new_block(p, 0, &(struct block){ .due_ms = due_ms });
     all->count = p->tag_count;
     list_push_back(&p->blocks, &all->link);
     plan_merge(p);
+}
+
+void plan_init(struct plan *p, const struct device_settings *s, uint64_t now_ms)
+{
+    add_tags(p, s->tags, s->tag_count, (uint32_t)s->max_hole);
+    make_blocks(p, now_ms);
+}
+
+static const struct block *find_covering_block(const struct plan *p, struct modbus_range r)
+{
+    LIST_FOREACH(n, &p->blocks) {
+        const struct block *b = NODE_OWNER(n, struct block, link);
+
+        if (b->range.table == r.table && b->range.address <= r.address && end_of(r) <= end_of(b->range))
+            return b;
+    }
+    return nullptr;
+}
+
+void plan_init_read(struct plan *p, const struct plan *polls, const struct tag *tags, uint32_t count)
+{
+    add_tags(p, tags, count, MODBUS_REGISTERS_MAX);
+    for (struct planned_tag *t = p->tags; t < p->tags + p->tag_count; t++) {
+        const struct block *polled = find_covering_block(polls, t->point.range);
+
+        t->group = polled ? polled->first : polls->tag_count + t->tag;
+    }
+    make_blocks(p, 0);
 }
 
 void plan_fini(struct plan *p)

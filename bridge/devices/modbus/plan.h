@@ -16,6 +16,7 @@ enum hole { HOLE_UNTRIED, HOLE_READ, HOLE_UNANSWERED, HOLE_AVOIDED };
 struct planned_tag {
     struct modbus_point point;
     uint32_t            tag, period_ms;
+    uint32_t            group;      /* only tags of one group are merged; for polls, it is the period */
     uint8_t             hole;       /* enum hole */
     bool                is_failing; /* its last read failed, so it is not merged with healthy neighbours */
 };
@@ -34,13 +35,16 @@ struct block {
 };
 
 struct plan {
-    struct planned_tag *tags; /* by period, table and address */
+    struct planned_tag *tags; /* by group, table and address */
     uint32_t            tag_count, max_hole;
     struct list         blocks;
 };
 
 /* The tags have passed modbus_point_of(). */
 void plan_init(struct plan *p, const struct device_settings *s, uint64_t now_ms);
+/* For reading `tags` once. Only tags that lie in one block of `polls` are merged, so no request is larger than a poll, or reads a
+ * hole or a failing tag that the polls avoid. */
+void plan_init_read(struct plan *p, const struct plan *polls, const struct tag *tags, uint32_t count);
 /* The settings have other tags now; `old_indexes` is as in struct request. All blocks are new, and due. What is known of the
  * failures of unchanged tags stays, so that they do not disturb their neighbours again. */
 void plan_change(struct plan *p, const struct device_settings *s, const uint32_t *old_indexes, uint64_t now_ms);

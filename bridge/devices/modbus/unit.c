@@ -26,7 +26,9 @@ static void finish_request(struct unit *u, enum command_result result, const cha
 {
     request_finish(u->request, result, detail);
     u->request = NULL;
-    u->request_tag = 0;
+    if (u->unread.tags)
+        plan_fini(&u->unread);
+    u->unread.tags = NULL;
     u->request_is_sent = false;
 }
 
@@ -214,30 +216,35 @@ static uint32_t choose_probe(struct unit *u)
     return b->first + b->count - 1;
 }
 
-static const struct tag *requested_tag(const struct unit *u, struct modbus_point *point)
+static enum command_result encode_write(const struct unit *u, struct modbus_pdu *out)
 {
-    const struct request *r = u->request;
-    const struct tag     *t = r->kind == REQUEST_WRITE ? &u->settings->tags[r->tag] : &r->tags[u->request_tag];
-    struct buffer         why = { 0 };
-    const char           *key;
-    bool                  is_valid = modbus_point_of(t, point, &key, &why);
+    const struct tag   *t = &u->settings->tags[u->request->tag];
+    struct modbus_point point;
+    struct buffer       why = { 0 };
+    const char         *key;
+    bool                is_valid = modbus_point_of(t, &point, &key, &why);
 
     buffer_fini(&why);
-    return is_valid ? t : NULL;
+    return is_valid ? modbus_encode_write(t, &point, u->request->value, u->request->rounding, out) : COMMAND_INVALID;
+}
+
+static enum command_result encode_next_read(struct unit *u, struct job *j)
+{
+    if (!u->unread.tags)
+        plan_init_read(&u->unread, &u->plan, u->request->tags, u->request->tag_count);
+    if (u->unread.tag_count < u->request->tag_count)
+        return COMMAND_INVALID;
+    j->block = NODE_OWNER(list_first(&u->unread.blocks), struct block, link);
+    modbus_encode_read(j->block->range, &j->pdu);
+    return COMMAND_OK;
 }
 
 static bool begin_request(struct unit *u, struct job *j)
 {
-    struct modbus_point point;
-    const struct tag   *t = requested_tag(u, &point);
-    enum command_result result = t ? COMMAND_OK : COMMAND_INVALID;
+    enum command_result result = COMMAND_EXPIRED;
 
-    if (request_has_expired(u->request))
-        result = COMMAND_EXPIRED;
-    else if (t && u->request->kind == REQUEST_WRITE)
-        result = modbus_encode_write(t, &point, u->request->value, u->request->rounding, &j->pdu);
-    else if (t)
-        modbus_encode_read(point.range, &j->pdu);
+    if (!request_has_expired(u->request))
+        result = u->request->kind == REQUEST_WRITE ? encode_write(u, &j->pdu) : encode_next_read(u, j);
     u->request_is_sent = result == COMMAND_OK;
     if (result != COMMAND_OK)
         finish_request(u, result,
@@ -329,15 +336,20 @@ static const char *reason_of(unsigned exception)
                                                : "device_exception";
 }
 
+/* It may concern only some of the addresses. */
+static bool is_local(unsigned exception)
+{
+    return exception != MODBUS_ILLEGAL_FUNCTION && exception != MODBUS_ACKNOWLEDGE && exception != MODBUS_BUSY;
+}
+
 static void take_poll(struct unit *u, const struct job *j, unsigned exception, struct view data, uint64_t now_ms)
 {
     struct block *b = j->block;
     char          text[MODBUS_STRING_MAX];
-    bool is_local = exception != MODBUS_ILLEGAL_FUNCTION && exception != MODBUS_ACKNOWLEDGE && exception != MODBUS_BUSY;
 
     b->is_silent = false;
     u->witness = b->first;
-    if (exception && is_local && plan_can_split(&u->plan, b)) {
+    if (exception && is_local(exception) && plan_can_split(&u->plan, b)) {
         split_block(u, b, j->due_ms, now_ms);
         return;
     }
@@ -370,24 +382,31 @@ static void take_write(struct unit *u, unsigned exception)
         finish_request(u, exception == MODBUS_ACKNOWLEDGE ? COMMAND_UNKNOWN : COMMAND_FAILED, detail);
 }
 
-static void add_requested_reading(struct unit *u, const struct reading *r)
+/* `failure` is the reason of all its readings, or null. */
+static void finish_read_block(struct unit *u, struct block *b, const char *failure, struct view data)
 {
-    request_add_reading(u->request, u->request_tag++, r);
-    u->request_is_sent = false;
-    if (u->request_tag == u->request->tag_count)
+    char text[MODBUS_STRING_MAX];
+
+    for (const struct planned_tag *t = u->unread.tags + b->first; t < u->unread.tags + b->first + b->count; t++) {
+        struct reading r = failure ? reading_bad(failure)
+                                   : modbus_decode(&u->request->tags[t->tag], &t->point, b->range.address, data, text);
+
+        request_add_reading(u->request, t->tag, &r);
+    }
+    list_remove(&b->link);
+    free(b);
+    if (list_empty(&u->unread.blocks))
         finish_request(u, COMMAND_OK, NULL);
 }
 
-static void take_read(struct unit *u, unsigned exception, struct view data)
+/* A failure that one tag may have caused divides the block, so that it spoils no other. */
+static void take_read(struct unit *u, struct block *b, const char *failure, bool may_be_local, struct view data)
 {
-    struct modbus_point point;
-    const struct tag   *t = requested_tag(u, &point);
-    char                text[MODBUS_STRING_MAX];
-    struct reading      r = reading_bad(reason_of(exception));
-
-    if (t && !exception)
-        r = modbus_decode(t, &point, point.range.address, data, text);
-    add_requested_reading(u, &r);
+    u->request_is_sent = false;
+    if (failure && may_be_local && plan_can_split(&u->unread, b))
+        plan_split(&u->unread, b);
+    else
+        finish_read_block(u, b, failure, data);
 }
 
 /* True: the suspect's request was lost in the gateway's queue. */
@@ -437,7 +456,7 @@ bool unit_take_answer(struct unit *u, const struct job *j, unsigned exception, s
     else if (j->kind == JOB_REQUEST && u->request->kind == REQUEST_WRITE)
         take_write(u, exception);
     else if (j->kind == JOB_REQUEST)
-        take_read(u, exception, data);
+        take_read(u, j->block, exception ? reason_of(exception) : NULL, is_local(exception), data);
     return loses_requests;
 }
 
@@ -479,7 +498,7 @@ void unit_miss_answer(struct unit *u, const struct job *j, const char *why, uint
     else if (j->kind == JOB_PROBE && (u->state != UNIT_ONLINE || u->sync))
         unit_go_offline(u, why, now_ms);
     else if (j->kind == JOB_REQUEST && u->request->kind == REQUEST_READ && u->state != UNIT_OFFLINE)
-        add_requested_reading(u, &(struct reading){ .quality = QUALITY_BAD, .reason = "no_answer" });
+        take_read(u, j->block, "no_answer", true, VIEW(""));
     else if (j->kind == JOB_REQUEST)
         give_up_request(u, why);
 }
