@@ -57,12 +57,13 @@ enum record_edge { EDGE_AUTO, EDGE_RISING, EDGE_CHANGE };
 /* records.NAME. A driver process has none. */
 struct record_settings {
     const char         *name;
-    const char         *trigger, *acknowledge;
+    const char         *trigger, *acknowledge, *key;
     struct conf_strings tags;
     int32_t             edge; /* enum record_edge */
 
     uint32_t trigger_index, acknowledge_index; /* without `acknowledge`, both are the trigger's */
-    /* Copies, in the order of reading: the acknowledgement, the trigger, each of `tags`, and the trigger again. */
+    uint32_t key_position;                     /* in `tags` */
+    /* Copies: the acknowledgement, the trigger, and each of `tags`. */
     struct tag *read_order;
     uint32_t   *read_indexes; /* of those, among the device's tags */
 };

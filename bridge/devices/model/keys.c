@@ -61,6 +61,7 @@ static const struct key record_rows[] = {
     { KEY(record_settings, trigger, TEXT), .is_required = true },
     { KEY(record_settings, tags, TEXTS), .is_required = true },
     { KEY(record_settings, acknowledge, TEXT) },
+    { KEY(record_settings, key, TEXT) },
     { KEY(record_settings, edge, CHOICE), .words = "auto rising change" },
 };
 static const struct record_settings record_defaults = { .edge = EDGE_AUTO };

@@ -32,10 +32,10 @@ static uint32_t find_tag(const struct record_reader *r, const char *key, const c
 
 static void find_tags(const struct record_reader *r, struct record_settings *record)
 {
-    size_t count = record->tags.count, last = RECORD_HANDSHAKE_TAGS + count;
+    size_t count = record->tags.count, total = RECORD_HANDSHAKE_TAGS + count;
 
-    record->read_order = conf_arena_alloc(r->keys->arena, (last + 1) * sizeof(*record->read_order));
-    record->read_indexes = conf_arena_alloc(r->keys->arena, (last + 1) * sizeof(*record->read_indexes));
+    record->read_order = conf_arena_alloc(r->keys->arena, total * sizeof(*record->read_order));
+    record->read_indexes = conf_arena_alloc(r->keys->arena, total * sizeof(*record->read_indexes));
     record->trigger_index = record->acknowledge_index = find_tag(r, "trigger", record->trigger, record, 1);
     if (record->acknowledge)
         record->acknowledge_index = find_tag(r, "acknowledge", record->acknowledge, record, 0);
@@ -46,8 +46,11 @@ static void find_tags(const struct record_reader *r, struct record_settings *rec
                 keys_report(r->keys, r->record, "tags", "names %.300s twice", record->tags.items[i]);
         }
     }
-    record->read_order[last] = record->read_order[1];
-    record->read_indexes[last] = record->trigger_index;
+    while (record->key && record->key_position < count &&
+           strcmp(record->tags.items[record->key_position], record->key) != 0)
+        record->key_position++;
+    if (record->key_position == count)
+        keys_report(r->keys, r->record, "key", "must be one of the record's tags, and %.300s is not", record->key);
 }
 
 /* The acknowledgement of `a` would release the PLC before `b` is stored. */

@@ -41,18 +41,20 @@ struct record_id record_id_load(const char *device, const char *record)
     id.cleared_by = (enum cleared_by)read_u8(&c);
     if (predates_restore(read_le(&c, 8)) || cursor_failed(&c))
         id = record_id_random();
+    else if ((id.has_count = cursor_left(&c) >= 8))
+        id.count = (int64_t)read_le(&c, 8);
     buffer_fini(&key);
     buffer_fini(&storage);
     return id;
 }
 
-void record_id_advance(struct record_id *id, uint64_t trigger)
+void record_id_advance(struct record_id *id, uint64_t trigger, uint64_t values)
 {
-    uint8_t input[sizeof(id->bytes) + 8], digest[SHA256_DIGEST_LENGTH];
+    uint8_t input[sizeof(id->bytes) + 16], digest[SHA256_DIGEST_LENGTH];
 
     memcpy(input, id->bytes, sizeof(id->bytes));
-    (void)le_put(input + sizeof(id->bytes), trigger ? trigger : random_u64(), 8);
-    memcpy(id->bytes, SHA256(input, sizeof(input), digest), sizeof(id->bytes));
+    (void)le_put(le_put(input + sizeof(id->bytes), trigger ? trigger : random_u64(), 8), values, 8);
+    memcpy(id->bytes, SHA256(input, sizeof(input) - (values ? 0 : 8), digest), sizeof(id->bytes));
     id->trigger = trigger;
     id->is_unsaved = true;
 }
@@ -69,6 +71,8 @@ void record_id_save(const struct record_id *id, const char *device, const char *
     put_le(&text, id->values, 8);
     put_le(&text, id->cleared_by, 1);
     put_le(&text, clock_unix_ms(), 8);
+    if (id->has_count)
+        put_le(&text, (uint64_t)id->count, 8);
     row.text = buffer_view(&text);
     command_log_put(buffer_view(&key), &row, done, arg);
     buffer_fini(&key);

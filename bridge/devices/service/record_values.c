@@ -1,12 +1,15 @@
 /* record_values.c - see record_values.h. */
 #include "bridge/devices/service/record_values.h"
 
+#include <math.h>
 #include <stdlib.h>
 
 #include "bridge/devices/model/quality.h"
 #include "bridge/devices/model/wire.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
+
+static const char *const qualities[] = { "good", "uncertain", "bad" };
 
 /* The readings of an answer, by the index of their tags. */
 struct readings {
@@ -15,7 +18,7 @@ struct readings {
     struct buffer     scratch;
 };
 
-/* A driver answers in any order. If it has repeated the read on a new connection, the last reading counts. */
+/* A driver answers in any order. If a tag was read again, the last reading counts. */
 static void readings_init(struct readings *all, struct view answer, uint32_t count)
 {
     struct cursor c = cursor_of(answer);
@@ -57,10 +60,13 @@ struct signal signal_of_reading(const struct reading *r)
     if (!r || r->quality != QUALITY_GOOD || r->value.kind == TAG_VALUE_NONE || r->value.kind == TAG_VALUE_JSON)
         return s;
     s.is_boolean = r->value.kind == TAG_VALUE_BOOL;
-    if (tag_value_number(&r->value, &number))
+    if (tag_value_number(&r->value, &number)) {
         s.is_high = number != 0;
-    else
+        s.is_whole = !s.is_boolean && fabs(number) < 0x1p53 && number == trunc(number);
+        s.number = s.is_whole ? (int64_t)number : 0;
+    } else {
         s.is_high = s.is_boolean ? r->value.truth : r->value.text.len > 0;
+    }
     json_put_value(&json, &r->value);
     s.hash = hash_bytes_seeded(json.data, buffer_len(&json), 0) | 1;
     buffer_fini(&json);
@@ -82,6 +88,19 @@ struct signal signal_of_answer(struct view answer, const struct tag *tags, uint3
     return s;
 }
 
+void record_add_answer(struct buffer *all, struct view answer, const uint32_t *positions, uint32_t count)
+{
+    for (struct cursor c = cursor_of(answer); cursor_left(&c) > 0 && read_u8(&c) == ITEM_READING;) {
+        uint64_t          index = read_le(&c, 4);
+        struct reading    reading;
+        struct wire_words words;
+
+        wire_read_reading(&c, &reading, &words);
+        if (index < count && !cursor_failed(&c))
+            wire_put_reading(all, positions[index], &reading);
+    }
+}
+
 static void begin_member(struct buffer *members, const char *name)
 {
     buffer_append(members, ",", buffer_len(members) > 0);
@@ -97,9 +116,9 @@ static void end_object(struct buffer *out, const char *name, struct buffer *memb
     buffer_fini(members);
 }
 
-enum quality record_write_values(struct view answer, const struct tag *tags, uint32_t count, struct buffer *out)
+enum quality record_write_values(struct view answer, const struct tag *tags, uint32_t count, bool *is_bad,
+                                 struct buffer *out)
 {
-    static const char *const qualities[] = { "good", "uncertain", "bad" };
     struct buffer            values = { 0 }, units = { 0 }, reasons = { 0 };
     struct readings          all;
     enum quality             worst = QUALITY_GOOD;
@@ -119,12 +138,17 @@ enum quality record_write_values(struct view answer, const struct tag *tags, uin
             begin_member(&reasons, tags[i].name);
             json_put_string(&reasons, view_of(r->reason ? r->reason : qualities[r->quality]));
         }
+        is_bad[i] = r->quality == QUALITY_BAD;
         worst = r->quality > worst ? r->quality : worst;
     }
     end_object(out, "values", &values);
     end_object(out, "units", &units);
     end_object(out, "reasons", &reasons);
-    buffer_printf(out, ",\"quality\":\"%s\"", qualities[worst]);
     readings_fini(&all);
     return worst;
+}
+
+void record_write_quality(enum quality quality, struct buffer *out)
+{
+    buffer_printf(out, ",\"quality\":\"%s\"", qualities[quality]);
 }

@@ -3,10 +3,9 @@
 
 #include <stdlib.h>
 
+#include "bridge/devices/service/handshake.h"
 #include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
-#include "bridge/devices/service/record_id.h"
-#include "bridge/devices/service/record_values.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
@@ -16,163 +15,66 @@
 #include "broker/lib/base/text/hex.h"
 #include "broker/lib/expr/json_text.h"
 
-enum { RECHECK_MS = 100, RETRY_MS = 1000, SLOW_STORE_MS = 1000, ALARM_AFTER_MS = 3000 };
-
-enum record_step { STEP_IDLE, STEP_SAVING, STEP_CHECKING, STEP_READING, STEP_STORING, STEP_ACKNOWLEDGING, STEP_CLOSING };
-
-struct handshake {
-    struct signal trigger, acknowledge;
-};
+constexpr uint32_t ALARM_AFTER_MS = 3000;
 
 struct record {
     struct record                *next;
-    struct live_device           *device; /* NULL: it is stopped, and is freed with the last reply */
+    struct live_device           *device; /* null: it is stopped, and is freed with the last reply */
     const struct record_settings *settings;
-    struct event                 *wake; /* runs the next step, outside the callbacks of the model and the driver */
-    enum record_step              step;
-    unsigned                      awaited; /* replies to this step */
-    uint64_t                      step_ms; /* when it began */
-    struct buffer                 answer, trigger_json;
-    char                          failure[300]; /* of this step; empty: none */
+    struct event                 *wake; /* advances the handshake, outside the callbacks of the model and the driver */
+    struct handshake              handshake;
+    struct handshake_outcome      outcome;      /* of its present state, so far */
+    unsigned                      awaited;      /* replies in that state */
+    char                          failure[300]; /* for `outcome` */
+    char                          problem[300]; /* the last failure, until a handshake succeeds */
 
-    struct handshake polled;   /* as the model has it */
-    struct handshake expected; /* as it was last read afresh, or written */
-    bool             has_news; /* `polled` has changed since the last check began */
-    bool             has_gap;  /* without `acknowledge`: a part may have been missed */
-
-    struct record_id id;
-    bool             is_stored;       /* the message with this ID and these values */
-    bool             is_acknowledged; /* the PLC has confirmed a write for this ID */
-    bool             has_receiver, is_marked; /* of the message that is being stored */
-
-    char     problem[300];     /* the last failure, until a handshake succeeds */
-    uint64_t waiting_since_ms; /* 0: nothing waits */
+    struct buffer answer;       /* to the last request */
+    struct buffer readings;     /* the answers to all reads of this part's values */
+    uint32_t     *unread;       /* positions among the values: those of the next read */
+    uint32_t      unread_count;
+    struct buffer values_json, trigger_json;
+    struct buffer polled_json; /* without `acknowledge`: the trigger at its last edge */
+    enum quality  quality;     /* of the values */
+    bool          has_receiver;
 };
 
-/* ---- the handshake ---- */
-
-static bool resets_trigger(const struct record *r)
+static const struct tag *value_tags(const struct record *r)
 {
-    return r->settings->acknowledge && r->settings->acknowledge_index == r->settings->trigger_index;
+    return r->settings->read_order + RECORD_HANDSHAKE_TAGS;
 }
-
-static bool is_rising(const struct record *r, struct signal trigger)
-{
-    return r->settings->edge == EDGE_RISING || resets_trigger(r) ||
-           (r->settings->edge == EDGE_AUTO && trigger.is_boolean);
-}
-
-static bool signals_agree(const struct record *r, struct signal a, struct signal b)
-{
-    return is_rising(r, r->expected.trigger) ? a.is_high == b.is_high : a.hash == b.hash;
-}
-
-static bool is_as_expected(const struct record *r)
-{
-    return signals_agree(r, r->polled.trigger, r->expected.trigger) &&
-           signals_agree(r, r->polled.acknowledge, r->expected.acknowledge);
-}
-
-/* For struct record_id. */
-static uint64_t trigger_hash(const struct record *r)
-{
-    return is_rising(r, r->expected.trigger) ? 1 : r->expected.trigger.hash;
-}
-
-static bool has_waiting_part(const struct record *r)
-{
-    const struct handshake *h = &r->expected;
-
-    if (!is_rising(r, h->trigger))
-        return h->trigger.hash != h->acknowledge.hash;
-    return h->trigger.is_high && (resets_trigger(r) || !h->acknowledge.is_high);
-}
-
-static void begin_next_id(struct record *r, uint64_t trigger)
-{
-    record_id_advance(&r->id, trigger);
-    r->is_stored = r->is_acknowledged = false;
-}
-
-/* Unless the acknowledgement is known to stay set, a repeat and the next part look alike. Only their values tell them apart. */
-static void identify_part(struct record *r, uint64_t values)
-{
-    bool may_be_next = is_rising(r, r->expected.trigger) && r->id.cleared_by != CLEARED_BY_BROKER;
-
-    if (!r->settings->acknowledge || r->id.trigger != trigger_hash(r) || (may_be_next && r->id.values != values))
-        begin_next_id(r, trigger_hash(r));
-    r->is_stored &= r->id.values == values;
-    r->id.is_unsaved |= r->id.values != values;
-    r->id.values = values;
-}
-
-/* ---- steps and their replies ---- */
 
 static void wake_after(struct record *r, uint32_t delay_ms)
 {
     if (delay_ms == 0)
         event_active(r->wake, EV_TIMEOUT, 0);
-    else
+    else if (delay_ms != HANDSHAKE_NO_TIMER)
         (void)event_add(r->wake, &(struct timeval){ delay_ms / 1000, delay_ms % 1000 * 1000L });
-}
-
-static void begin_step(struct record *r, enum record_step step)
-{
-    bool is_routine_poll = step == STEP_CHECKING && !*r->problem && is_as_expected(r);
-
-    r->step = step;
-    r->step_ms = clock_monotonic_ms();
-    if (!r->waiting_since_ms && !is_routine_poll)
-        r->waiting_since_ms = r->step_ms;
-}
-
-/* A poll can miss a pulse, so a record reads sooner while the polled values are others. A subscription adds the server's publishing
- * interval to the period, so there the record polls its handshake itself. */
-static void rest(struct record *r)
-{
-    uint32_t period_ms = r->settings->read_order[1].period_ms;
-
-    r->step = STEP_IDLE;
-    if (r->has_news && (!r->settings->acknowledge || !is_as_expected(r)))
-        wake_after(r, 0);
-    else if (r->settings->acknowledge && *r->problem)
-        wake_after(r, RETRY_MS);
-    else if (r->settings->acknowledge && !is_as_expected(r))
-        wake_after(r, min_u32(RECHECK_MS, period_ms));
-    else if (r->settings->acknowledge && r->device->settings->driver->subscribes)
-        wake_after(r, period_ms - (uint32_t)(clock_monotonic_ms() % period_ms));
-}
-
-static void succeed(struct record *r)
-{
-    r->problem[0] = '\0';
-    r->waiting_since_ms = 0;
-    rest(r);
-}
-
-static void fail(struct record *r, const char *why)
-{
-    if (strcmp(r->problem, why) != 0 && r->device->model->state == DEVICE_ONLINE)
-        log_limited(LOG_WARN, NULL, "device_record_failed device=%s record=%s reason=\"%s\"", r->device->settings->name,
-                    r->settings->name, why);
-    (void)snprintf(r->problem, sizeof(r->problem), "%s", why);
-    r->has_gap = true;
-    rest(r);
 }
 
 static void free_record(struct record *r)
 {
     buffer_fini(&r->answer);
+    buffer_fini(&r->readings);
+    buffer_fini(&r->values_json);
     buffer_fini(&r->trigger_json);
+    buffer_fini(&r->polled_json);
+    free(r->unread);
     free(r);
 }
 
-/* `failure` NULL: it has succeeded. */
-static void take_reply(struct record *r, const char *failure, const char *detail)
+/* ---- replies ---- */
+
+static void note_failure(struct record *r, const char *failure, const char *detail)
+{
+    if (r->outcome.failure)
+        return;
+    (void)snprintf(r->failure, sizeof(r->failure), "%s%s", failure, detail);
+    r->outcome.failure = r->failure;
+}
+
+static void end_reply(struct record *r)
 {
     assert(r->awaited > 0);
-    if (failure)
-        (void)snprintf(r->failure, sizeof(r->failure), "%s%s", failure, detail);
     if (--r->awaited == 0 && r->device)
         wake_after(r, 0);
     else if (r->awaited == 0)
@@ -182,274 +84,324 @@ static void take_reply(struct record *r, const char *failure, const char *detail
 static void on_answer(void *record, enum command_result result, const char *detail, struct view output)
 {
     struct record *r = record;
-    const char    *what =
-        r->step == STEP_ACKNOWLEDGING ? "the acknowledgement was not written: " : "the read has failed: ";
+    bool           is_write = r->handshake.state == HANDSHAKE_ACKNOWLEDGING;
 
-    r->is_stored &= result != COMMAND_UNKNOWN; /* the next part may look the same */
+    r->outcome.is_unknown = result == COMMAND_UNKNOWN;
     buffer_clear(&r->answer);
     buffer_append_view(&r->answer, output);
-    take_reply(r, result == COMMAND_OK ? NULL : what, *detail ? detail : command_result_name(result));
+    if (result != COMMAND_OK)
+        note_failure(r, is_write ? "the acknowledgement was not written: " : "the read has failed: ",
+                     *detail ? detail : command_result_name(result));
+    end_reply(r);
 }
 
 static void on_id_saved(void *record, enum status st, UNUSED void *worker)
 {
-    ((struct record *)record)->id.is_unsaved = st != ST_OK;
-    take_reply(record, st == ST_OK ? NULL : "its ID could not be stored", "");
+    struct record *r = record;
+
+    r->outcome.is_saved = st == ST_OK;
+    if (st != ST_OK)
+        note_failure(r, "its ID could not be stored", "");
+    end_reply(r);
+}
+
+/* Whether something keeps the record that was just published. */
+static bool has_home(const struct record *r)
+{
+    return r->has_receiver;
+}
+
+static void count_record(const struct record *r)
+{
+    const struct handshake *h = &r->handshake;
+
+    metric_inc(METRIC_DEVICES_RECORDS);
+    metric_add(METRIC_DEVICES_RECORDS_MARKED, r->quality != QUALITY_GOOD || h->marks.doubt);
+    metric_add(METRIC_DEVICES_RECORDS_UNCERTAIN, h->marks.doubt != nullptr);
 }
 
 static void on_message_stored(void *record, bool stored)
 {
-    struct record *r = record;
+    struct record          *r = record;
+    const struct handshake *h = &r->handshake;
 
-    r->is_stored = stored && r->has_receiver;
-    metric_add(METRIC_DEVICES_RECORDS, r->is_stored);
-    metric_add(METRIC_DEVICES_RECORDS_MARKED, r->is_stored && r->is_marked);
-    take_reply(r, stored ? NULL : "its message could not be stored", "");
+    r->outcome.is_stored &= stored;
+    if (!stored)
+        note_failure(r, "its message could not be stored", "");
+    if (r->outcome.is_stored && has_home(r)) {
+        count_record(r);
+    } else if (r->outcome.is_stored && h->settings.acknowledges) {
+        r->outcome.is_stored = false;
+        note_failure(r,
+                     "no regular stream or queue, durable session or link stores its topic, and no action has taken it "
+                     "from a rule; check the rule's WHERE, its failures and its actions",
+                     "");
+    }
+    if (r->outcome.is_stored && !h->is_recorded)
+        metric_add(METRIC_DEVICES_RECORDS_MISSED, (long long)h->marks.missed);
+    end_reply(r);
 }
 
-static void ask_device(struct record *r, enum record_step step, struct process_request request)
+/* ---- the work of each state ---- */
+
+static void ask_device(struct record *r, struct process_request request)
 {
-    begin_step(r, step);
-    request.valid_ms = r->device->settings->timeout_ms;
     r->awaited++;
     process_ask(r->device, &request, on_answer, r);
 }
 
-/* `first` is a position of read_order. */
-static void read_tags(struct record *r, enum record_step step, size_t first, size_t count)
+/* The device's timeout is for each answer. At worst a tag takes two requests, or a poll comes between any two. */
+static void read_tags(struct record *r, const struct tag *tags, const uint32_t *indexes, uint32_t count)
 {
-    struct view indexes = { (const char *)(r->settings->read_indexes + first), count * sizeof(uint32_t) };
-
-    ask_device(r, step,
-               (struct process_request){ .kind = REQUEST_READ, .text = indexes, .tags = r->settings->read_order + first, .tag_count = (uint32_t)count });
+    ask_device(r, (struct process_request){ .kind = REQUEST_READ,
+                                            .valid_ms = 2 * (uint64_t)count * r->device->settings->timeout_ms,
+                                            .text = { (const char *)indexes, count * sizeof(*indexes) },
+                                            .tags = tags,
+                                            .tag_count = count });
 }
 
-/* The values are read only after the trigger has been seen, because a device may answer the tags of one request in any order. */
 static void read_values(struct record *r)
 {
-    read_tags(r, STEP_READING, RECORD_HANDSHAKE_TAGS, r->settings->tags.count + 1);
+    struct tag *tags = mem_alloc(r->settings->tags.count * sizeof(*tags));
+    uint32_t   *indexes = mem_alloc(r->settings->tags.count * sizeof(*indexes));
+
+    if (!r->handshake.is_rereading) {
+        buffer_clear(&r->readings);
+        buffer_clear(&r->trigger_json);
+        buffer_append_view(&r->trigger_json, buffer_view(&r->polled_json));
+        for (r->unread_count = 0; r->unread_count < r->settings->tags.count; r->unread_count++)
+            r->unread[r->unread_count] = r->unread_count;
+    }
+    for (uint32_t i = 0; i < r->unread_count; i++) {
+        tags[i] = value_tags(r)[r->unread[i]];
+        indexes[i] = r->settings->read_indexes[RECORD_HANDSHAKE_TAGS + r->unread[i]];
+    }
+    read_tags(r, tags, indexes, r->unread_count);
+    free(tags);
+    free(indexes);
 }
 
 static void save_id(struct record *r)
 {
     r->awaited++;
-    record_id_save(&r->id, r->device->settings->name, r->settings->name, on_id_saved, r);
+    record_id_save(&r->handshake.id, r->device->settings->name, r->settings->name, on_id_saved, r);
 }
 
-/* Echoes the trigger, or resets it. */
 static void write_acknowledgement(struct record *r)
 {
-    const struct tag *t = &r->settings->read_order[0];
-    bool              is_high = r->expected.trigger.is_high && !resets_trigger(r);
-    struct buffer     raw = { 0 };
-    json_t           *value;
+    const struct handshake *h = &r->handshake;
+    const struct tag       *t = &r->settings->read_order[0];
+    struct buffer           raw = { 0 };
+    json_t                 *value;
 
     assert(t->writable);
-    if (is_rising(r, r->expected.trigger))
-        value = r->expected.acknowledge.is_boolean ? json_boolean(is_high) : json_integer(is_high);
+    if (handshake_is_rising(h))
+        value =
+            h->expected.acknowledge.is_boolean ? json_boolean(handshake_level(h)) : json_integer(handshake_level(h));
     else
-        value = json_text_read(buffer_view(&r->trigger_json), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, NULL);
-    r->expected.acknowledge.hash = r->expected.trigger.hash;
-    r->expected.acknowledge.is_high = false; /* until the PLC has confirmed it */
-    if (!ownership_is_held(r->device))
-        fail(r, "this node no longer owns the device");
-    else if (!value || scaled_to_raw(t, value, &raw) != COMMAND_OK)
-        fail(r, "the acknowledgement is no number between its tag's min and max");
+        value = json_text_read(buffer_view(&r->trigger_json), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, nullptr);
+    if (!value || scaled_to_raw(t, value, &raw) != COMMAND_OK)
+        note_failure(r, "the acknowledgement is no number between its tag's min and max", "");
     else
-        ask_device(r, STEP_ACKNOWLEDGING,
-                   (struct process_request){ .kind = REQUEST_WRITE, .tag = r->settings->acknowledge_index, .text = buffer_view(&raw) });
+        ask_device(r, (struct process_request){ .kind = REQUEST_WRITE,
+                                                .valid_ms = r->device->settings->timeout_ms,
+                                                .tag = r->settings->acknowledge_index,
+                                                .text = buffer_view(&raw) });
     json_decref(value);
     buffer_fini(&raw);
 }
 
-static void publish_record(struct record *r, struct view values)
+static void write_payload(const struct record *r, struct buffer *json)
+{
+    const struct record_marks *marks = &r->handshake.marks;
+
+    buffer_append_view(json, VIEW("{\"id\":\""));
+    hex_append(json, r->handshake.id.bytes, sizeof(r->handshake.id.bytes));
+    buffer_printf(json, "\",\"trigger\":%.*s%.*s", VIEW_ARG(buffer_view(&r->trigger_json)),
+                  VIEW_ARG(buffer_view(&r->values_json)));
+    record_write_quality(marks->doubt && r->quality == QUALITY_GOOD ? QUALITY_UNCERTAIN : r->quality, json);
+    if (marks->doubt)
+        buffer_printf(json, ",\"reason\":\"%s\"", marks->doubt);
+    buffer_printf(json, ",\"ts\":%llu", (unsigned long long)clock_unix_ms());
+    if (marks->missed)
+        buffer_printf(json, ",\"missed\":%llu", (unsigned long long)marks->missed);
+    buffer_printf(json, "%s}", marks->has_gap ? ",\"gap\":true" : "");
+}
+
+static void publish_record(struct record *r)
 {
     const struct device_settings *s = r->device->settings;
     struct buffer                 topic = { 0 }, json = { 0 };
     struct device_message         m = { .qos = s->qos == 2 ? 2 : 1 };
 
     buffer_printf(&topic, "%s/records/%s", s->topic, r->settings->name);
-    buffer_append_view(&json, VIEW("{\"id\":\""));
-    hex_append(&json, r->id.bytes, sizeof(r->id.bytes));
-    buffer_printf(&json, "\",\"trigger\":%.*s%.*s,\"ts\":%llu%s}", VIEW_ARG(buffer_view(&r->trigger_json)),
-                  VIEW_ARG(values), (unsigned long long)clock_unix_ms(),
-                  r->has_gap && !r->settings->acknowledge ? ",\"gap\":true" : "");
+    write_payload(r, &json);
     m.topic = buffer_view(&topic);
     m.payload = buffer_view(&json);
-    r->has_gap = false;
     r->awaited++;
     hold_open(service_worker());
     hold_watch_receivers(service_worker(), &r->has_receiver);
-    if (!service_publish(&m, VIEW_NONE))
-        (void)snprintf(r->failure, sizeof(r->failure), "the broker has refused its message; `ctl refusals` tells why");
+    r->outcome.is_stored = service_publish(&m, VIEW_NONE);
+    if (!r->outcome.is_stored)
+        note_failure(r, "the broker has refused its message; `ctl refusals` tells why", "");
     hold_then(hold_close(service_worker()), on_message_stored, r);
     buffer_fini(&topic);
     buffer_fini(&json);
 }
 
-/* ---- what follows each step ---- */
-
-static void after_rest(struct record *r)
+static void store_part(struct record *r)
 {
-    r->has_news = false;
-    if (r->device->model->state != DEVICE_ONLINE || r->device->role != ROLE_OWNER || !ownership_is_held(r->device)) {
-        fail(r, "the device is not being read");
-    } else if (!r->settings->acknowledge) {
-        read_values(r);
-    } else if (r->id.is_unsaved) {
-        begin_step(r, STEP_SAVING);
+    if (r->handshake.id.is_unsaved)
         save_id(r);
-    } else {
-        read_tags(r, STEP_CHECKING, 0, RECORD_HANDSHAKE_TAGS);
-    }
+    if (!r->handshake.is_stored)
+        publish_record(r);
 }
 
-/* A part is closed on disk before its acknowledgement is taken back, so the next one cannot get its ID. */
-static void after_check(struct record *r)
+static void begin_work(struct record *r)
 {
-    struct handshake *h = &r->expected;
-    bool              was_acknowledged = h->acknowledge.is_high;
-    uint64_t          idle_hash;
+    const struct record_settings *s = r->settings;
+    enum handshake_state          state = r->handshake.state;
+    uint32_t                      first_signal = s->acknowledge ? 0 : 1;
 
-    h->acknowledge = signal_of_answer(buffer_view(&r->answer), r->settings->read_order, 0, NULL);
-    h->trigger = signal_of_answer(buffer_view(&r->answer), r->settings->read_order, 1, NULL);
-    if (!h->trigger.hash || !h->acknowledge.hash) {
-        fail(r, "its trigger or its acknowledgement has no good, single value");
+    r->outcome = (struct handshake_outcome){ 0 };
+    if (state == HANDSHAKE_IDLE || state == HANDSHAKE_PAUSING) {
+        wake_after(r, handshake_delay_ms(&r->handshake));
         return;
     }
-    if (was_acknowledged && !h->acknowledge.is_high)
-        r->id.cleared_by = CLEARED_BY_PLC;
-    idle_hash = is_rising(r, h->trigger) ? 0 : h->trigger.hash;
-    if (has_waiting_part(r)) {
+    r->awaited++; /* a reply may come at once */
+    if ((state == HANDSHAKE_STORING || state == HANDSHAKE_ACKNOWLEDGING) && !ownership_is_held(r->device))
+        note_failure(r, "this node no longer owns the device", "");
+    else if (state == HANDSHAKE_CHECKING || state == HANDSHAKE_CONFIRMING)
+        read_tags(r, s->read_order + first_signal, s->read_indexes + first_signal,
+                  RECORD_HANDSHAKE_TAGS - first_signal);
+    else if (state == HANDSHAKE_READING)
         read_values(r);
-    } else if (r->id.trigger != idle_hash) {
-        begin_next_id(r, idle_hash);
-        after_rest(r);
-    } else if (!h->trigger.is_high && !resets_trigger(r) && !signals_agree(r, h->trigger, h->acknowledge)) {
+    else if (state == HANDSHAKE_STORING)
+        store_part(r);
+    else if (state == HANDSHAKE_ACKNOWLEDGING)
         write_acknowledgement(r);
-    } else {
-        succeed(r);
-    }
-}
-
-static void after_read(struct record *r)
-{
-    const struct tag *tags = r->settings->read_order + RECORD_HANDSHAKE_TAGS;
-    uint32_t          count = (uint32_t)r->settings->tags.count;
-    struct buffer     values = { 0 };
-    struct signal     trigger;
-
-    buffer_clear(&r->trigger_json);
-    trigger = signal_of_answer(buffer_view(&r->answer), tags, count, &r->trigger_json);
-    if (r->settings->acknowledge && (!trigger.hash || !signals_agree(r, trigger, r->expected.trigger))) {
-        fail(r, "the trigger did not hold its value while the tags were read");
-        return;
-    }
-    if (!ownership_is_held(r->device)) {
-        fail(r, "this node no longer owns the device");
-        return;
-    }
-    r->is_marked = record_write_values(buffer_view(&r->answer), tags, count, &values) != QUALITY_GOOD;
-    identify_part(r, hash_bytes_seeded(values.data, buffer_len(&values), 0));
-    begin_step(r, STEP_STORING);
-    if (r->settings->acknowledge && r->id.is_unsaved)
-        save_id(r);
-    if (!r->is_stored)
-        publish_record(r, buffer_view(&values));
-    if (r->awaited == 0)
-        wake_after(r, 0);
-    buffer_fini(&values);
-}
-
-/* During a long wait the PLC may have given up this part. The acknowledgement would then release the next one. */
-static void after_store(struct record *r)
-{
-    if (!r->settings->acknowledge)
-        succeed(r);
-    else if (!r->is_stored)
-        fail(r, "no regular stream or queue, durable session or link stores its topic, and no action has taken it "
-                "from a rule; check the rule's WHERE, its failures and its actions");
-    else if (r->has_news && clock_monotonic_ms() - r->step_ms > SLOW_STORE_MS)
-        after_rest(r);
     else
-        write_acknowledgement(r);
+        save_id(r);
+    end_reply(r);
 }
 
-static void after_acknowledgement(struct record *r)
-{
-    bool was_rewritten = r->is_acknowledged;
+/* ---- the outcome of each state ---- */
 
-    r->expected.trigger.is_high &= !resets_trigger(r);
-    r->expected.acknowledge.is_high = r->expected.trigger.is_high;
-    r->is_acknowledged = r->is_stored;
-    if (r->id.trigger == 0 && r->id.cleared_by == CLEARED_BY_NOBODY)
-        r->id.cleared_by = CLEARED_BY_BROKER;
-    if (was_rewritten) {
-        fail(r, "the tag of its acknowledgement does not keep the trigger's value");
-    } else if (is_rising(r, r->expected.trigger) && r->id.trigger != 0) {
-        begin_next_id(r, 0);
-        begin_step(r, STEP_CLOSING);
-        save_id(r);
+/* Without `acknowledge`, a record keeps the trigger of its edge if that has changed since. */
+static void take_signals(struct record *r)
+{
+    const struct record_settings *s = r->settings;
+    struct handshake_signals     *signals = &r->outcome.signals;
+    struct view                   answer = buffer_view(&r->answer);
+    struct buffer                 json = { 0 };
+
+    if (s->acknowledge) {
+        signals->acknowledge = signal_of_answer(answer, s->read_order, 0, nullptr);
+        signals->trigger = signal_of_answer(answer, s->read_order, 1, &json);
     } else {
-        succeed(r);
+        signals->trigger = signal_of_answer(answer, s->read_order + 1, 0, &json);
     }
+    if (s->acknowledge || signals->trigger.hash == r->handshake.expected.trigger.hash) {
+        buffer_clear(&r->trigger_json);
+        buffer_append_view(&r->trigger_json, buffer_view(&json));
+    }
+    buffer_fini(&json);
+}
+
+/* Polls count as they were at the first read, because whatever has spoiled that may spoil them too. */
+static bool may_recover(const struct record *r, uint32_t position)
+{
+    const struct reading *polled =
+        model_last_reading(r->device->model, r->settings->read_indexes[RECORD_HANDSHAKE_TAGS + position]);
+
+    return r->handshake.is_rereading || !polled || polled->quality != QUALITY_BAD;
+}
+
+static void take_values(struct record *r)
+{
+    const struct record_settings *s = r->settings;
+    bool                         *is_bad = mem_alloc(s->tags.count * sizeof(*is_bad));
+    struct buffer                 hashed = { 0 };
+    uint32_t                      kept = 0;
+
+    record_add_answer(&r->readings, buffer_view(&r->answer), r->unread, r->unread_count);
+    buffer_clear(&r->values_json);
+    r->quality =
+        record_write_values(buffer_view(&r->readings), value_tags(r), (uint32_t)s->tags.count, is_bad, &r->values_json);
+    for (uint32_t i = 0; i < r->unread_count; i++) {
+        if (is_bad[r->unread[i]] && may_recover(r, r->unread[i]))
+            r->unread[kept++] = r->unread[i];
+    }
+    r->unread_count = kept;
+    r->outcome.may_recover = kept > 0;
+    buffer_append_view(&hashed, buffer_view(&r->values_json));
+    record_write_quality(r->quality, &hashed);
+    r->outcome.values = hash_bytes_seeded(hashed.data, buffer_len(&hashed), 0);
+    if (s->key)
+        r->outcome.key = signal_of_answer(buffer_view(&r->readings), value_tags(r), s->key_position, nullptr).hash;
+    buffer_fini(&hashed);
+    free(is_bad);
+}
+
+static void complete_outcome(struct record *r)
+{
+    const struct live_device *d = r->device;
+    enum handshake_state      state = r->handshake.state;
+
+    if (state == HANDSHAKE_CHECKING || state == HANDSHAKE_CONFIRMING)
+        take_signals(r);
+    else if (state == HANDSHAKE_READING)
+        take_values(r);
+    else if ((state == HANDSHAKE_IDLE || state == HANDSHAKE_SAVING) &&
+             (d->model->state != DEVICE_ONLINE || d->role != ROLE_OWNER || !ownership_is_held(d)))
+        note_failure(r, "the device is not being read", "");
 }
 
 static void on_wake(UNUSED evutil_socket_t fd, UNUSED short what, void *record)
 {
     struct record *r = record;
+    const char    *failure;
 
     worker_awake(service_worker());
     (void)event_del(r->wake);
     assert(r->awaited == 0);
-    if (*r->failure) {
-        fail(r, r->failure);
-        r->failure[0] = '\0';
-        return;
-    }
-    switch (r->step) {
-    case STEP_IDLE:
-    case STEP_SAVING: after_rest(r); break;
-    case STEP_CHECKING: after_check(r); break;
-    case STEP_READING: after_read(r); break;
-    case STEP_STORING: after_store(r); break;
-    case STEP_ACKNOWLEDGING: after_acknowledgement(r); break;
-    case STEP_CLOSING: succeed(r); break;
-    }
+    if (!r->outcome.failure)
+        complete_outcome(r);
+    failure = handshake_advance(&r->handshake, &r->outcome, clock_monotonic_ms());
+    if (failure && strcmp(r->problem, failure) != 0 && r->device->model->state == DEVICE_ONLINE)
+        log_limited(LOG_WARN, nullptr, "device_record_failed device=%s record=%s reason=\"%s\"",
+                    r->device->settings->name, r->settings->name, failure);
+    if (failure || !r->handshake.is_failing)
+        (void)snprintf(r->problem, sizeof(r->problem), "%s", failure ? failure : "");
+    begin_work(r);
 }
 
 /* ---- the interface ---- */
 
-/* The first value is no edge, because its part may be long gone. */
-static void note_unacknowledged_trigger(struct record *r, struct signal now, bool has_gap)
+static struct handshake_signals polled_signals(const struct record *r)
 {
-    struct signal before = r->polled.trigger;
-    bool          is_edge = is_rising(r, now) ? now.is_high && !before.is_high : now.hash != before.hash;
-
-    is_edge &= before.hash && now.hash;
-    r->has_gap |= has_gap || !now.hash || (is_edge && r->has_news);
-    r->has_news |= is_edge;
-    if (now.hash)
-        r->polled.trigger = now;
+    return (struct handshake_signals){
+        signal_of_reading(model_last_reading(r->device->model, r->settings->trigger_index)),
+        signal_of_reading(model_last_reading(r->device->model, r->settings->acknowledge_index))
+    };
 }
 
 void records_note_reading(const struct model *m, uint32_t tag, bool has_gap)
 {
     const struct live_device *d = service_find_by_id(m->id);
-    struct signal             now = signal_of_reading(model_last_reading(m, tag));
 
-    for (struct record *r = d ? d->records : NULL; r; r = r->next) {
-        struct handshake before = r->polled;
+    for (struct record *r = d ? d->records : nullptr; r; r = r->next) {
+        struct handshake_signals polled;
 
-        if (!r->settings->acknowledge && tag == r->settings->trigger_index) {
-            note_unacknowledged_trigger(r, now, has_gap);
-        } else if (tag == r->settings->trigger_index || tag == r->settings->acknowledge_index) {
-            r->polled.trigger = tag == r->settings->trigger_index ? now : before.trigger;
-            r->polled.acknowledge = tag == r->settings->acknowledge_index ? now : before.acknowledge;
-            r->has_news |= has_gap || r->polled.trigger.hash != before.trigger.hash ||
-                           r->polled.acknowledge.hash != before.acknowledge.hash;
+        if (tag != r->settings->trigger_index && tag != r->settings->acknowledge_index)
+            continue;
+        polled = polled_signals(r);
+        if (!r->settings->acknowledge && handshake_is_edge(&r->handshake, polled.trigger)) {
+            buffer_clear(&r->polled_json);
+            json_put_value(&r->polled_json, &model_last_reading(m, tag)->value);
         }
-        if (r->step == STEP_IDLE && r->has_news && (!r->settings->acknowledge || *r->problem || !is_as_expected(r)))
+        if (handshake_note_poll(&r->handshake, polled, tag == r->settings->trigger_index, has_gap,
+                                clock_monotonic_ms()))
             wake_after(r, 0);
     }
 }
@@ -460,15 +412,22 @@ void records_start(struct live_device *d)
     for (uint32_t i = d->settings->record_count; i-- > 0;) {
         const struct record_settings *s = &d->settings->records[i];
         struct record                *r = mem_zalloc(sizeof(*r));
+        struct handshake_settings     settings = { .edge = (enum record_edge)s->edge,
+                                                   .period_ms = s->read_order[1].period_ms,
+                                                   .acknowledges = s->acknowledge != nullptr,
+                                                   .resets_trigger =
+                                                       s->acknowledge && s->acknowledge_index == s->trigger_index,
+                                                   .has_key = s->key != nullptr,
+                                                   .polls_itself = d->settings->driver->subscribes };
 
         r->next = d->records;
         r->device = d;
         r->settings = s;
         r->wake = evtimer_new(service_worker()->base, on_wake, r);
-        r->id = s->acknowledge ? record_id_load(d->settings->name, s->name) : record_id_random();
-        r->polled.trigger = signal_of_reading(model_last_reading(d->model, s->trigger_index));
-        r->polled.acknowledge = signal_of_reading(model_last_reading(d->model, s->acknowledge_index));
-        r->has_gap = true;
+        r->unread = mem_alloc(s->tags.count * sizeof(*r->unread));
+        handshake_init(&r->handshake, settings,
+                       s->acknowledge ? record_id_load(d->settings->name, s->name) : record_id_random(),
+                       polled_signals(r));
         d->records = r;
         if (s->acknowledge)
             wake_after(r, 0);
@@ -482,7 +441,7 @@ void records_stop(struct live_device *d)
 
         d->records = r->next;
         event_free(r->wake);
-        r->device = NULL;
+        r->device = nullptr;
         if (r->awaited == 0)
             free_record(r);
     }
@@ -492,7 +451,7 @@ void records_stop(struct live_device *d)
 bool records_describe_problem(const struct live_device *d, uint64_t now_ms, char *text, size_t size)
 {
     for (const struct record *r = d->records; r && d->model->state == DEVICE_ONLINE; r = r->next) {
-        if (!r->waiting_since_ms || now_ms < r->waiting_since_ms + ALARM_AFTER_MS)
+        if (!r->handshake.waiting_since_ms || now_ms < r->handshake.waiting_since_ms + ALARM_AFTER_MS)
             continue;
         (void)snprintf(text, size, "cannot complete the record on %s/records/%s: %s", d->settings->topic,
                        r->settings->name, *r->problem ? r->problem : "the disk or the device is slow");

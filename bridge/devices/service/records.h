@@ -1,15 +1,6 @@
 #pragma once
 /*
- * records.h - a record for each part: the handshake of records.NAME with a PLC. docs/internals/devices.md explains it.
- *
- *   IDLE ─► CHECKING ──a part waits──► READING ─► STORING ─► ACKNOWLEDGING ─► CLOSING, if the trigger has risen ─► IDLE
- *    │         ├──the trigger has fallen, and the acknowledgement has not──┘
- *    │         └──nothing to do──► IDLE
- *    └──the ID is not on disk──► SAVING ─► IDLE
- *
- * Polled readings only wake a record. Every decision rests on a fresh read of the trigger and the acknowledgement, so any failure
- * leads back to IDLE, and a new owner continues as the old one would have. Without `acknowledge`, an edge of the polled trigger
- * leads to READING, and nothing is repeated.
+ * records.h - a record for each part: does the reads, writes and messages that handshake.h asks for.
  *
  * Threads    the service's worker.
  */

@@ -23,13 +23,14 @@ from support.nodes.federation_peers import client, linking
 from support.opcua.plc import Plc, address, require_driver
 from support.opcua.station import Station
 from support.servers.authority import Authority
-from support.servers.modbus import Relay, Request
+from support.servers.modbus import Relay, Request, mbpoll, tcp_server
 from support.waiting import eventually
 
 pytestmark = pytest.mark.xdist_group("records")
 STREAMS = "streams.enable = true\n"
 TOPIC = "plant/press/records/part"
 PATIENT = "timeout = 60s"
+KEYED = f"{PATIENT}\nrecords.part.key = serial"
 
 
 class Gateway(NanomqFile, Broker):
@@ -59,6 +60,10 @@ def await_parts(plc: PartStation, count: int) -> None:
     eventually(lambda: len(plc.acknowledged()) == count)
 
 
+def counted(broker: Broker, name: str) -> int:
+    return int(Api(broker).login().get("/metrics", aggregate="true").json[f"devices.records.{name}"])
+
+
 def alarm_of(broker: Broker) -> str:
     alarms = Api(broker).login().get("/alarms", activated="true").json["data"]
     return "".join(alarm["message"] for alarm in alarms if alarm["name"].startswith("device_record_waiting/"))
@@ -75,7 +80,8 @@ def assert_one_record_for_each_part(gateway: Station, plc: PartStation) -> None:
     assert [r["values"] for r in records] == [{"serial": n, "torque": torque_of(n), "temperature": 0} for n in plc.made()]
     assert [r["trigger"] for r in records] == (expected if plc.handshake == "counter" else [True] * 6)
     assert len({r["id"] for r in records}) == 6
-    assert list(records[0]) == ["id", "trigger", "values", "units", "quality", "ts"]
+    # Only a counter shows that no part was missed before the start.
+    assert list(records[0]) == ["id", "trigger", "values", "units", "quality", "ts"] + ["gap"] * (plc.handshake != "counter")
     assert (records[0]["units"], records[0]["quality"]) == ({"torque": "Nm"}, "good")
 
 
@@ -115,16 +121,127 @@ def test_opc_ua_gives_one_record_for_each_part(gateway: Station) -> None:
 
 
 def test_a_bad_value_marks_the_record_and_the_line_goes_on(gateway: Station) -> None:
-    def marked() -> int:
-        return int(Api(gateway).login().get("/metrics", aggregate="true").json["devices.records.marked"])
-
-    before = marked()
+    before = counted(gateway, "marked")
     with ModbusStation() as plc, reading(gateway, plc, "tags.temperature.address = 900") as device:
         plc.make(1)
         await_parts(plc, 1)
     [record] = stored(gateway, device.topic)
     assert record["values"] == {"serial": FIRST_SERIAL, "torque": torque_of(FIRST_SERIAL), "temperature": None}
-    assert (record["quality"], record["reasons"], marked()) == ("bad", {"temperature": "illegal_address"}, before + 1)
+    assert (record["quality"], record["reasons"], counted(gateway, "marked")) == ("bad", {"temperature": "illegal_address"}, before + 1)
+
+
+def is_read_of_values(request: Request) -> bool:
+    """A poll also reads the registers after them."""
+    return request.function == 3 and request.address + request.count <= 3
+
+
+@pytest.mark.parametrize("exception", [4, 6, 11])
+def test_a_value_is_read_again_after_an_exception(gateway: Station, exception: int) -> None:
+    """The torque is refused until it is the only tag of a request, or once if the PLC is busy."""
+    refused: list[Request] = []
+
+    def refuse(request: Request) -> int:
+        is_over = refused and (exception == 6 or refused[-1].count == 1)
+        if is_over or not is_read_of_values(request) or not request.address <= 1 < request.address + request.count:
+            return 0
+        refused.append(request)
+        return exception
+
+    with ModbusStation() as plc, Relay(plc.port) as relay, reading(gateway, plc, port=relay.port) as device:
+        device.until("torque", quality="good")
+        relay.refuses = refuse
+        plc.make(1)
+        await_parts(plc, 1)
+    [record] = stored(gateway, device.topic)
+    assert refused and (record["quality"], record["values"]["torque"]) == ("good", torque_of(FIRST_SERIAL))
+
+
+@pytest.mark.parametrize("acknowledge", ["count_ack", '""'])
+def test_a_record_that_the_next_part_overtakes_is_read_again_or_uncertain(gateway: Station, acknowledge: str) -> None:
+    def overtake(request: Request) -> bool:
+        if is_read_of_values(request) and not overtaken:
+            overtaken.append(request)
+            plc.set(serial=2, count=2)
+            eventually(lambda: mbpoll(plc.port, 4) == ["2"])
+        return False
+
+    overtaken: list[Request] = []
+    with ModbusStation() as plc, Relay(plc.port) as relay, \
+            reading(gateway, plc, f"records.part.acknowledge = {acknowledge}", relay.port) as device:
+        device.until("count", value=0)
+        relay.drops = overtake
+        plc.set(serial=1, count=1)
+        device.until("part", trigger=2)
+    records = [(r["trigger"], r["values"]["serial"], r["quality"], r.get("reason")) for r in device.seen["part"]]
+    assert records == [(1, 2, "uncertain", "trigger_changed")] * (acknowledge == '""') + [(2, 2, "good", None)]
+
+
+def test_a_counter_shows_missed_parts_also_after_a_restart_and_a_step_back_is_uncertain() -> None:
+    def offer(count: int) -> None:
+        plc.set(serial=count, count=count)
+        eventually(lambda: plc.writes("count_ack")[-1:] == [count])
+
+    with ModbusStation() as plc, Broker(STREAMS + plc.device("press", "plant/press", PATIENT)) as broker:
+        ok(broker, "streams", "create", "parts", "plant/+/records/#")
+        offer(1)
+        offer(4)
+        broker.kill9()
+        plc.set(count=8)
+        broker.start()
+        for count in 8, 0, 1:
+            offer(count)
+        marks = [(r["trigger"], r["quality"], *(r.get(name) for name in ("reason", "missed", "gap"))) for r in stored(broker)]
+        assert marks == [(1, "good", None, None, None), (4, "good", None, 2, None), (8, "good", None, 3, None),
+                         (0, "uncertain", "counter_stepped_back", None, True), (1, "good", None, None, None)]
+        assert [counted(broker, name) for name in ("stored", "uncertain", "missed")] == [3, 1, 3]
+
+
+@pytest.mark.parametrize("settings", [PATIENT, KEYED], ids=["values", "key"])
+def test_the_part_that_follows_one_given_up_in_an_outage_has_another_id(gateway: Station, settings: str) -> None:
+    def cut_at_acknowledgement(request: Request) -> bool:
+        if request.function > 4 and request.count and not writes and len(plc.writes("done_ack")) == 2:
+            writes.append(request)
+        if writes and not is_repaired:
+            raise ConnectionResetError
+        return False
+
+    writes: list[Request] = []
+    is_repaired = False
+    with ModbusStation("level") as plc, Relay(plc.port) as relay, reading(gateway, plc, settings, relay.port) as device:
+        relay.drops = cut_at_acknowledgement
+        plc.make(2)
+        device.until("state", state="offline")
+        plc.set(serial=FIRST_SERIAL + 2)
+        eventually(lambda: mbpoll(plc.port, 0) == [str(FIRST_SERIAL + 2)])
+        is_repaired = True
+        await_parts(plc, 2)
+    records = stored(gateway, device.topic)
+    assert [r["values"]["serial"] - FIRST_SERIAL for r in records] == [0, 1, 2]
+    assert len({r["id"] for r in records}) == 3 and records[2]["gap"]
+
+
+@pytest.mark.parametrize("timeout, delay_s", [("60s", 0), pytest.param("4s", 0.6, marks=pytest.mark.slow)])
+def test_1000_adjacent_registers_take_at_most_12_requests(timeout: str, delay_s: float) -> None:
+    """Only the handshake's tags are polled often. With the delay, the whole read takes longer than `timeout`."""
+    def of_record() -> list[Request]:
+        return [request for request in relay.requests[first:] if request.count != 3]    # not the polls of the handshake
+
+    tags = "\n".join(f"tags.v{n}.address = {n}" for n in range(1000))
+    with tcp_server([*range(1000), 0, 0, 0]) as port, Relay(port) as relay, Broker(STREAMS + f"""
+            devices.press {{ driver = modbus, topic = "plant/press", tcp = "127.0.0.1:{relay.port}", period = 1h, timeout = {timeout}, batch = true
+              {tags}
+              tags {{ count {{ address = 1000, period = 1s }}, count_ack {{ address = 1001, period = 1s, writable = true }}
+                      other {{ address = 1002, period = 1s }} }}
+              records.part {{ trigger = count, acknowledge = count_ack, tags = [{", ".join(f"v{n}" for n in range(1000))}] }} }}""") as broker:
+        ok(broker, "streams", "create", "parts", "plant/+/records/#")
+        eventually(lambda: sum(request.count == 3 for request in relay.requests) >= 3)
+        first, relay.delay = len(relay.requests), delay_s
+        mbpoll(port, 1000, write=[1])
+        eventually(relay.writes)
+        requests = of_record()
+        [record] = stored(broker)
+    assert record["values"] == {f"v{n}": n for n in range(1000)} and record["quality"] == "good"
+    assert requests.index(relay.writes()[0]) < 12
 
 
 def test_a_register_can_be_a_rising_trigger(gateway: Station) -> None:
@@ -230,7 +347,7 @@ def test_after_a_crash_a_repeat_has_the_same_id_and_the_next_part_another(handsh
         return sum(map(is_acknowledgement, relay.writes()))
 
     with ModbusStation(handshake) as plc, Relay(plc.port) as relay, \
-            Broker(STREAMS + plc.device("press", "plant/press", PATIENT, relay.port)) as broker:
+            Broker(STREAMS + plc.device("press", "plant/press", KEYED if handshake == "level" else PATIENT, relay.port)) as broker:
         ok(broker, "streams", "create", "parts", "plant/+/records/#")
         plc.make(2)
         await_parts(plc, 2)
@@ -285,7 +402,7 @@ def test_parts_after_a_restore_get_no_id_of_those_after_the_backup(tmp_path: Pat
 @pytest.mark.slow
 def test_the_next_owner_in_a_cluster_repeats_a_part_with_the_same_id() -> None:
     with ModbusStation("level") as plc, Relay(plc.port) as relay, \
-            Cluster(3, STREAMS + plc.device("press", "plant/press", PATIENT, relay.port), timeout_scale=1) as nodes:
+            Cluster(3, STREAMS + plc.device("press", "plant/press", KEYED, relay.port), timeout_scale=1) as nodes:
         ok(nodes[0], "streams", "create", "parts", "plant/+/records/#")
         plc.make(1)
         eventually(lambda: [request.count for request in relay.writes()][-1:] == [0])
@@ -329,6 +446,7 @@ def test_check_names_each_wrong_setting(tmp_path: Path) -> None:
         '"m/n"': ("trigger = t, tags = [t]", "m/n: a record's name"),
         "o": ("trigger = t, tags = [t], acknowledge = alias", "o.acknowledge: the tag alias has the address of the trigger"),
         "p": ("trigger = t, tags = [t], acknowledge = coil", None),
+        "s": ("trigger = t, tags = [t], key = w", "s.key: must be one of the record's tags, and w is not"),
         "q": ("trigger = bit0, tags = [t], acknowledge = bit1", None),
     }
     records = "\n".join(f"records.{name} {{ {keys} }}" for name, (keys, _) in cases.items())

@@ -109,6 +109,7 @@ class Relay:
 
     drops(request)    true: the request is not passed on
     mutes(request)    true: it is passed on, and its answer is not
+    refuses(request)  not 0: it is answered with this exception
     delay             seconds before each answer
     closes_after      a connection is closed after so many answers
     """
@@ -116,6 +117,7 @@ class Relay:
     def __init__(self, target):
         self.target, self.requests, self.connections = target, [], 0
         self.drops = self.mutes = lambda request: False
+        self.refuses = lambda request: 0
         self.delay, self.closes_after = 0, None
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port = self._listener.getsockname()[1]
@@ -144,7 +146,10 @@ class Relay:
                 master.makefile("rb") as from_master, device.makefile("rb") as from_device:
             while answers != self.closes_after and (frame := _read_frame(from_master)):
                 request = Request(*struct.unpack(">BBHH", frame[6:12]))
-                if not self.drops(request):
+                if exception := self.refuses(request):
+                    self.requests.append(request)
+                    master.sendall(frame[:4] + struct.pack(">H3B", 3, request.unit, request.function | 0x80, exception))
+                elif not self.drops(request):
                     device.sendall(frame)
                     answer = _read_frame(from_device)
                     self.requests.append(request)
