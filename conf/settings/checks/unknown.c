@@ -15,6 +15,7 @@ static const struct {
 } renamed[] = {
     { "mqtt.shared_dispatch_ack_enabled", "now broker.shared_dispatch_ack_enabled" },
     { "mqtt.max_topic_aliases", "now mqtt.max_topic_alias" },
+    { "dashboard.bootstrap_users_file", "now api_key.bootstrap_file" },
     { "mqtt.enable_acl", "now authorization.sources" },
     { "mqtt.enable_ban", "bans are always obeyed" },
     { "mqtt.enable_stats", "now stats.enable" },

@@ -21,6 +21,7 @@ static const struct rename root_renames[] = {
     { "retainer.flow_control.max_read_number", "retainer.flow_control.batch_read_number" },
     { "retainer.storage_type", "retainer.backend.storage_type" },
     { "retainer.max_retained_messages", "retainer.backend.max_retained_messages" },
+    { "dashboard.bootstrap_users_file", "api_key.bootstrap_file" },
     { "log.level", "log.console.level" },
     { "log.level", "log.file.level" },
 };
