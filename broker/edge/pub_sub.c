@@ -269,8 +269,8 @@ static void *run_client(void *tool)
     struct tool *t = tool;
     bool         ok = mqtt_client_connect(&t->client, &t->login);
 
-    if (ok && t->verbose)
-        (void)fprintf(stderr, "connected to %s:%u\n", t->login.host, t->login.port);
+    if (ok && t->verbose) /* health checks look for NanoMQ's words */
+        (void)fprintf(stderr, "connected to %s:%u, connect result: 0\n", t->login.host, t->login.port);
     t->succeeded = ok && (!t->is_pub ? print_messages(t) : t->by_line ? publish_lines(t) : publish_repeatedly(t));
     if (!t->succeeded)
         (void)fprintf(stderr, "mainspring: %s:%u: %s\n", t->login.host, t->login.port, t->client.error);

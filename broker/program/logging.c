@@ -129,8 +129,11 @@ void logging_configure(const struct conf *conf)
         sinks[count++] = file_of(&log->file[i], paths[i]);
     }
     if (!log_configure(sinks, count, &failed))
-        log_error(NULL, "log_file_failed path=%s reason=\"%s\"",
-                  sinks[failed].syslog ? sinks[failed].syslog : sinks[failed].file, strerror(errno));
+        log_error(NULL, "log_file_failed path=%s reason=\"%s\"%s",
+                  sinks[failed].syslog ? sinks[failed].syslog : sinks[failed].file, strerror(errno),
+                  errno == EACCES
+                      ? " hint=\"chown the file and its folder to the broker's user, 65532 in the edge image\""
+                      : "");
     set_components(&log->components);
     for (size_t i = 0; i < log->file_count; i++)
         free(paths[i]);

@@ -95,10 +95,11 @@ make_image_root() {
     rm -rf "$root"
     install -D -m 755 "$folder/mainspring-edge" "$root/usr/bin/mainspring-edge"
     install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt"
-    install -d "$root/var/lib/mainspring-edge" "$root/usr/share/zoneinfo"
+    install -d "$root/var/lib/mainspring-edge" "$root/var/log" "$root/usr/share/zoneinfo"
     zic -b slim -d "$root/usr/share/zoneinfo" /usr/share/zoneinfo/tzdata.zi
     install -d -m 1777 "$root/tmp"
     ln -s mainspring-edge "$root/usr/bin/nanomq"
+    ln -s mainspring-edge "$root/usr/bin/nanomq_cli"
     install_licences "$root"
 }
 
