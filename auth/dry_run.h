@@ -54,6 +54,10 @@ void auth_dry_find_hidden_denials(const struct client_info *client, const struct
  * sentence that names the rule. Thread: any that may read a file. */
 MUST_USE bool auth_dry_find_allow_all(const struct conf *conf, struct buffer *out);
 
+/* False: there is no role, and no source but files whose rules allow other hosts only topics with a leading $.
+ * Thread: any that may read a file. */
+MUST_USE bool auth_dry_may_allow_other_hosts(const struct conf *conf);
+
 /* Compiles the access rules. A source that cannot be used allows nothing. Thread: main. */
 struct acl_policy *auth_dry_rules_new(struct conf *conf);
 /* NULL does nothing. Thread: any. */

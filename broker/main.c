@@ -46,6 +46,7 @@ static int completion(const struct options *o);
 
 #define NODE_OPTIONS "[--data DIR | -c FILE]"
 
+/* clang-format off */
 static const struct verb {
     const char *names[4];
     int (*run)(const struct options *o);
@@ -62,7 +63,7 @@ static const struct verb {
     { { "pid" }, program_print_pid, NO_WORDS, NODE_OPTIONS, "its process id" },
     { { "stop" }, program_stop, NO_WORDS, NODE_OPTIONS, "stop it, and wait until it has ended" },
     { { "restore" }, program_restore, ONE_WORD, "PATH " NODE_OPTIONS " [--deliver-commands]", "put a backup into the data folder of a node that does not run" },
-    { { "migrate" }, program_migrate, ALL_WORDS, "--from emqx DIR [--data DIR] | STEP", "report on the settings of an EMQX installation, or move from a running one; `migrate --help` lists the steps" },
+    { { "migrate" }, program_migrate, ALL_WORDS, "--from emqx|nanomq [--open NAME,...] | --from emqx DIR | STEP", "write the settings that an EMQX or NanoMQ installation needs, or move from a running EMQX; `migrate --help` lists the steps" },
     { { "join" }, join, ONE_WORD, "TOKEN " NODE_OPTIONS " [--proxy URL] [--signing-key KEY] [--replace]", "enrol this gateway with a token of `ctl sites invite`" },
     { { "sign" }, sign, ALL_WORDS, "key|bundle|update FILE ...", "sign settings or a program for gateways; `sign --help` lists the options" },
     { { "version", "--version" }, version, NO_WORDS, "", "print the version" },
@@ -70,6 +71,7 @@ static const struct verb {
     { { "completion" }, completion, NO_WORDS, "", "print what bash needs to complete commands: source <(mainspring completion)" },
     { { "help", "--help", "-h" }, help, NO_WORDS, "", "print this" },
 };
+/* clang-format on */
 
 static int usage(FILE *to)
 {
@@ -152,7 +154,7 @@ static int run_for_edge(const char *name, const struct conf_source *source, int 
 
     if (words && !options_parse(word_count, words, &o, verb->words))
         return 2;
-    if (!o.file || (nanomq_file(source->nanomq) && strcmp(o.file, DEFAULT_FILE) == 0))
+    if (!o.file || ((nanomq_file(source->nanomq) || o.from) && strcmp(o.file, DEFAULT_FILE) == 0))
         o.source = source;
     return verb->run(&o);
 }

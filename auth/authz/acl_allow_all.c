@@ -1,4 +1,4 @@
-/* acl_allow_all.c - finds the rule that allows everybody everything, so that authorization.no_match = deny never applies. */
+/* acl_allow_all.c - finds access rules that allow everybody everything, or nobody anything. */
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -72,4 +72,28 @@ bool auth_dry_find_allow_all(const struct conf *conf, struct buffer *out)
     if (is_found || conf_key_is_set(conf, "authorization.sources"))
         return is_found;
     return describe_allow_all(read_file_rules(conf, ACL_DEFAULT_FILE, ""), out);
+}
+
+/* Takes over `rules`, which may be NULL. */
+static bool may_allow(struct acl_rules *rules)
+{
+    bool may = rules && acl_rules_may_allow_other_hosts(rules);
+
+    acl_rules_free(rules);
+    return may;
+}
+
+bool auth_dry_may_allow_other_hosts(const struct conf *conf)
+{
+    const struct conf_authorization *a = &conf->authorization;
+    bool                             may = a->roles_count > 0;
+
+    for (size_t i = 0; i < a->sources_count && !may; i++) {
+        const struct conf_authz_source *s = &a->sources[i];
+
+        may = s->enable && (strcmp(s->type, "file") != 0 || may_allow(read_file_rules(conf, s->path, s->rules)));
+    }
+    if (may || conf_key_is_set(conf, "authorization.sources"))
+        return may;
+    return may_allow(read_file_rules(conf, ACL_DEFAULT_FILE, ""));
 }

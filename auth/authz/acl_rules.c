@@ -501,6 +501,27 @@ const struct acl_rule *acl_rules_find_allow_all(const struct acl_rules *r)
     return NULL;
 }
 
+static bool excludes_other_hosts(const struct acl_who *who)
+{
+    const struct in6_addr *address = &who->network.address;
+
+    return who->kind == ACL_WHO_NOBODY || (who->kind == ACL_WHO_NETWORK && who->network.bits >= 104 &&
+                                           IN6_IS_ADDR_V4MAPPED(address) && address->s6_addr[12] == 127);
+}
+
+bool acl_rules_may_allow_other_hosts(const struct acl_rules *r)
+{
+    for (const struct acl_rule *rule = r->rules; r->count > 0 && rule < r->rules + r->count; rule++) {
+        bool has_plain_topic = rule->any_topic;
+
+        for (const struct acl_topic *t = rule->topics; t; t = t->next)
+            has_plain_topic |= !view_starts_with(t->text, VIEW("$")) || view_starts_with(t->text, VIEW("${"));
+        if (rule->allow && has_plain_topic && !(rule->who && excludes_other_hosts(rule->who)))
+            return true;
+    }
+    return false;
+}
+
 uint64_t acl_rules_digest(const struct acl_rules *rules, uint64_t seed)
 {
     for (size_t i = 0; i < rules->count; i++)

@@ -144,5 +144,8 @@ bool acl_topic_render(const struct acl_question *q, struct view text, bool allow
 /* The first rule that allows everybody every action on # or on any topic, unless an earlier one denies all that; or NULL. */
 const struct acl_rule *acl_rules_find_allow_all(const struct acl_rules *r);
 
+/* Whether a rule may allow a client of another host a topic without a leading $. */
+bool acl_rules_may_allow_other_hosts(const struct acl_rules *r);
+
 /* A hash of the rules as they were written. */
 uint64_t acl_rules_digest(const struct acl_rules *rules, uint64_t seed);

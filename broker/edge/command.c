@@ -25,6 +25,7 @@ static const char usage[] =
     "       mainspring-edge stop [--conf FILE]          stop it, and wait until it has ended\n"
     "       mainspring-edge reload [--conf FILE]        read its files again\n"
     "       mainspring-edge check [OPTION]...           report what is wrong or has no effect\n"
+    "       mainspring-edge migrate --from nanomq       write the settings that it needs; see `migrate --help`\n"
     "       mainspring-edge convert [OPTION]...         print the equivalent Mainspring configuration\n"
     "       mainspring-edge join TOKEN [OPTION]...      enrol with the cloud; also takes --proxy URL, --signing-key "
     "KEY, --replace\n"
@@ -463,7 +464,7 @@ static const struct command {
     { "start", start, NULL }, { "restart", restart, NULL }, { "stop", stop, NULL }, { "reload", reload, NULL },
     { "check", check, NULL }, { "convert", convert, NULL }, { "ctl", NULL, ctl },   { "pub", NULL, pub_main },
     { "sub", NULL, sub_main }, { "join", join, NULL }, { "restore", NULL, NULL }, { "doctor", NULL, NULL },
-    { "ping", NULL, NULL }, { "pid", NULL, NULL },
+    { "ping", NULL, NULL }, { "pid", NULL, NULL }, { "migrate", NULL, NULL },
 };
 
 static const struct command *command_named(const char *name)
@@ -499,6 +500,15 @@ static bool implies_start(const char *word)
     return word[0] == '-' && !asks_for_help(word) && strcmp(word, "--version") != 0;
 }
 
+static bool migrates_from_nanomq(int argc, char **argv)
+{
+    for (int i = 2; i + 1 < argc; i++) {
+        if (strcmp(argv[i], "--from") == 0)
+            return strcmp(argv[i + 1], "nanomq") == 0;
+    }
+    return false;
+}
+
 /* Other commands, and those with a Mainspring file (-c), mean what they mean under the name mainspring. */
 bool edge_is_called(int argc, char **argv)
 {
@@ -507,6 +517,8 @@ bool edge_is_called(int argc, char **argv)
 
     if (has_prefix_word(argc, argv))
         return true;
+    if (argc > 1 && strcmp(argv[1], "migrate") == 0)
+        return migrates_from_nanomq(argc, argv);
     if (strncmp(name, "mainspring-edge", 15) != 0 && strcmp(name, "nanomq") != 0 && strcmp(name, "nanomq_cli") != 0)
         return false;
     if (argc < 2 || asks_for_help(argv[1]) || strcmp(argv[1], "pub") == 0 || strcmp(argv[1], "sub") == 0)

@@ -10,6 +10,7 @@
 #include "bridge/azure/key_vault.h"
 #include "broker/admin/settings/acl_edits.h"
 #include "broker/admin/settings/dry_run.h"
+#include "broker/admin/settings/obstacles.h"
 #include "broker/admin/settings/setting_levels.h"
 #include "broker/core/broker.h"
 #include "broker/ctl/ctl.h"
@@ -33,6 +34,16 @@ static void report_unread_settings(const struct conf *conf, struct conf_report *
                        conf->data_dir, (unsigned)geteuid());
 }
 
+static void report_migrate_command(const struct conf *conf, const struct conf_source *source,
+                                   struct conf_report *report)
+{
+    struct buffer offer = {};
+
+    if (obstacles_offer_command(conf, source, " ", &offer))
+        conf_report_add(report, CONF_NOTICE, nullptr, 0, nullptr, "%.*s", VIEW_ARG(buffer_view(&offer)));
+    buffer_fini(&offer);
+}
+
 int program_check(const struct options *o)
 {
     struct conf_source source = options_source(o);
@@ -49,6 +60,7 @@ int program_check(const struct options *o)
         setting_levels_report(conf, &report);
         acl_edits_find_hidden(&source, conf, false, &report);
         dry_run(conf, &report);
+        report_migrate_command(conf, &source, &report);
     }
     conf_report_print(&report, stdout);
     if (st == ST_NOT_FOUND)

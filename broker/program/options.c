@@ -48,6 +48,8 @@ bool options_parse(int argc, char **argv, struct options *o, enum words words)
             value = &o->data_dir;
         else if (strcmp(argv[i], "--from") == 0)
             value = &o->from;
+        else if (strcmp(argv[i], "--open") == 0 && (words == ALL_WORDS || o->word_count > 0))
+            value = &o->open;
         else if (strcmp(argv[i], "--proxy") == 0 && words == ONE_WORD)
             value = &o->proxy;
         else if (strcmp(argv[i], "--signing-key") == 0 && words == ONE_WORD)

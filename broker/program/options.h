@@ -11,7 +11,7 @@
 struct options {
     const char        *file;
     const char        *data_dir;
-    const char        *from;          /* of `migrate` */
+    const char        *from, *open;   /* of `migrate` */
     const char        *proxy, *signing_key;    /* of `join` */
     bool               replaces;      /* of `join` */
     bool               delivers_commands; /* of `restore` */

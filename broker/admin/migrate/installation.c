@@ -1,13 +1,16 @@
 /* installation.c - see installation.h. */
 #include "broker/admin/migrate/installation.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "broker/admin/migrate/differences.h"
+#include "broker/admin/migrate/needed_settings.h"
 #include "broker/admin/migrate/rule_differences.h"
 #include "broker/admin/migrate/weak_durability.h"
 #include "broker/admin/settings/dry_run.h"
+#include "broker/admin/settings/obstacles.h"
 #include "broker/lib/base/arena.h"
 #include "broker/lib/base/buffer.h"
 #include "conf/settings/compat/old_forms.h"
@@ -15,22 +18,28 @@
 #include "conf/settings/hocon/hocon.h"
 #include "conf/settings/layers.h"
 #include "conf/settings/load.h"
+#include "conf/settings/nanomq/nanomq.h"
 #include "conf/settings/schema.h"
 
-enum { OVERRIDES_MAX = 64, KEY_MAX = 400 };
-
-enum section { ERRORS, WORKS, DIFFERS, BRIDGED, MISSING, TO_ADD, SECTIONS };
+enum section { ERRORS, WORKS, DIFFERS, BRIDGED, MISSING, CLOSED, TO_ADD, VARIABLES, WRITTEN, SECTIONS };
 
 static const char *const headings[SECTIONS] = {
-    [ERRORS] = "Must be corrected before the start", [WORKS] = "Works as it is", [DIFFERS] = "Behaves differently",
-    [BRIDGED] = "While a bridge joins the brokers",  [MISSING] = "Missing",      [TO_ADD] = "Settings to add",
+    [ERRORS] = "Must be corrected before the start",
+    [WORKS] = "Works as it is",
+    [DIFFERS] = "Behaves differently",
+    [BRIDGED] = "While a bridge joins the brokers",
+    [MISSING] = "Missing",
+    [TO_ADD] = "Settings to add",
+    [CLOSED] = "Left closed",
+    [VARIABLES] = "Set these variables, and start the broker again",
+    [WRITTEN] = "Added to the file; start the broker again",
 };
 
 struct survey {
     struct arena       arena;
-    const char        *dir;
+    const char        *dir; /* of EMQX; NULL: the settings are those that a start reads */
     struct conf_source source;
-    const char        *overrides[OVERRIDES_MAX];
+    const char        *overrides[NEEDED_SETTINGS_MAX];
     char               version[32]; /* EMQX's; "": not known */
     struct conf_report report;
     struct buffer      lines[SECTIONS];
@@ -115,60 +124,46 @@ static size_t list_idle_keys(struct survey *s, const struct conf_schema *schema,
     return found;
 }
 
-/* The rest of the report assumes that the setting has been added. */
-static void add_setting(struct survey *s, const char *key, const char *value, const char *why)
+/* The rest of the report assumes that the settings have been added. */
+static void assume(struct survey *s, const struct needed_settings *n)
 {
-    if (s->source.override_count < OVERRIDES_MAX)
-        s->overrides[s->source.override_count++] = arena_printf(&s->arena, "%s=%s%c", key, value, '\0').p;
-    buffer_printf(&s->lines[TO_ADD], "  %s = %s    # %s\n", key, value, why);
-}
-
-static bool has_enabled(const struct conf_authenticator *chain, size_t count)
-{
-    for (size_t i = 0; i < count; i++) {
-        if (chain[i].enable)
-            return true;
+    s->source.overrides = s->overrides;
+    for (const struct needed_setting *item = n->items; item < n->items + n->count; item++) {
+        if (!item->is_left_closed && s->source.nanomq)
+            nanomq_set_option(s->source.nanomq, item->key, item->value);
+        else if (!item->is_left_closed)
+            s->overrides[s->source.override_count++] =
+                arena_printf(&s->arena, "%s=%s%c", item->key, item->value, '\0').p;
     }
-    return false;
 }
 
-/* Only the keys without which clients that EMQX has served would be refused. */
-static void advise_access(struct survey *s, const struct conf_value *tree)
+static void advise_on_folder(struct survey *s, const struct conf_value *tree)
 {
-    struct conf_report ignored;
-    struct conf       *conf = NULL;
-    char               listener[KEY_MAX], key[KEY_MAX + 20];
+    struct needed_settings n = { .arena = &s->arena, .source = &s->source };
 
-    if (!conf_value_at(tree, "authorization.no_match"))
-        add_setting(s, "authorization.no_match", "allow",
-                    "allows what no rule covers; leave it out if rules cover all");
-    conf_report_init(&ignored);
-    if (conf_load(&s->source, &conf, &ignored) == ST_OK) {
-        for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
-            bool has_login = l->authentication_count > 0
-                                 ? has_enabled(l->authentication, l->authentication_count)
-                                 : has_enabled(conf->authentication, conf->authentication_count);
-
-            if (!l->enable || has_login || l->enable_authn == CONF_AUTHN_OFF)
-                continue;
-            conf_listener_key(l, listener, sizeof(listener));
-            (void)snprintf(key, sizeof(key), "%s.enable_authn", listener);
-            add_setting(s, key, "false", "admits clients without a login; leave it out if none needs that");
-        }
-    }
-    conf_unref(conf);
-    conf_report_fini(&ignored);
-}
-
-static void advise(struct survey *s, const struct conf_value *tree)
-{
     if (conf_value_at(tree, "node.data_dir"))
-        buffer_printf(&s->lines[TO_ADD], "  node.data_dir = \"/var/lib/mainspring\"    # in place of EMQX's folder\n");
+        buffer_printf(&s->lines[TO_ADD],
+                      "  # EMQX still uses its folder.\n  node.data_dir = \"/var/lib/mainspring\"\n");
     if (!conf_value_at(tree, "compat") && s->version[0] != '6')
-        add_setting(s, "compat", "\"5.8\"",
-                    s->version[0] ? "the defaults of EMQX 5" : "the defaults of EMQX 5; leave it out for EMQX 6");
-    if (!conf_value_at(tree, "profile"))
-        advise_access(s, tree);
+        buffer_printf(&s->lines[TO_ADD], "  # The defaults of EMQX 5; leave it out for EMQX 6.\n  compat = \"5.8\"\n");
+    (void)needed_settings_find(&n);
+    needed_settings_print(&n, false, &s->lines[TO_ADD], nullptr);
+    assume(s, &n);
+}
+
+/* In an image, a changed file would go with the container. */
+static void add_needed_settings(struct survey *s, const char *file, const char *open)
+{
+    struct needed_settings n = { .arena = &s->arena, .source = &s->source, .open = open };
+
+    (void)needed_settings_find(&n);
+    needed_settings_print(&n, true, &s->lines[VARIABLES], &s->lines[CLOSED]);
+    if (buffer_len(&s->lines[VARIABLES]) > 0 && file && !obstacles_runs_in_image() && needed_settings_write(&n, file)) {
+        buffer_clear(&s->lines[VARIABLES]);
+        needed_settings_print(&n, false, &s->lines[WRITTEN], nullptr);
+    } else {
+        assume(s, &n);
+    }
 }
 
 /* These end with the move, so they are not issues of a setting. */
@@ -196,11 +191,11 @@ static void survey_settings(struct survey *s)
 
     conf_report_init(&ignored);
     hocon_init(&h, &ignored);
-    tree = conf_layers_read(&h, &s->source, cluster_file, LAYER_ALL);
-    if (tree)
-        advise(s, tree);
+    tree = s->source.nanomq ? nullptr : conf_layers_read(&h, &s->source, cluster_file, LAYER_ALL);
+    if (tree && s->dir)
+        advise_on_folder(s, tree);
     if (conf_load(&s->source, &conf, &s->report) == ST_OK) {
-        conf->node.ignore_mnesia = true; /* the folder is the one that EMQX still uses */
+        conf->node.ignore_mnesia |= s->dir != nullptr; /* the folder is the one that EMQX still uses */
         dry_run(conf, &s->report);
     }
     conf_unref(conf);
@@ -208,14 +203,15 @@ static void survey_settings(struct survey *s)
         const struct conf_value *upgraded = conf_upgrade(&h.arena, tree);
 
         migrate_find_differences(upgraded, &s->report);
-        list_bridge_differences(s, upgraded);
+        if (s->dir)
+            list_bridge_differences(s, upgraded);
         migrate_find_weak_durability(upgraded, &s->report);
     }
     for (size_t i = 0; i < s->report.count; i++)
         add_issue(s, &s->report.items[i]);
     if (tree)
         (void)list_idle_keys(s, conf_schema_root(), 0, tree, VIEW(""));
-    if (!cluster_file)
+    if (!cluster_file && s->dir)
         buffer_printf(&s->lines[MISSING],
                       "  configs/cluster.hocon was not found, so changes made in the dashboard are not "
                       "covered; name EMQX's data folder with --data\n");
@@ -232,49 +228,94 @@ static void add_general_notes(struct survey *s)
     buffer_printf(&s->lines[DIFFERS],
                   "  Outgoing TLS verifies the server. For a self-signed one, set ssl.cacertfile.\n"
                   "  Persistent sessions and their messages are stored on disk. Give the node its own data folder.\n");
+    if (!s->dir)
+        buffer_printf(&s->lines[DIFFERS], "  Defaults are those of EMQX 6. For those of EMQX 5, set compat = \"5.8\".\n"
+                                          "  Without dashboard.default_password, the first password of admin is not "
+                                          "public; the start names its file.\n");
     buffer_printf(&s->lines[MISSING],
                   "  Users, access rules, API keys, bans and retained messages are not in these files. The steps of\n"
                   "  `mainspring migrate --help` bring them and the sessions over; `mainspring ctl data import` reads "
                   "an export.\n");
 }
 
-static int print_survey(struct survey *s, FILE *to)
+static int print_survey(struct survey *s, const char *file, FILE *to)
 {
-    (void)fprintf(to, "EMQX%s%s: %s\n", s->version[0] ? " " : "", s->version, s->source.file);
+    (void)fprintf(to, "%s%s%s: %s\n", s->source.nanomq ? "NanoMQ" : "EMQX", s->version[0] ? " " : "", s->version,
+                  file ? file : "no main file");
     for (int i = 0; i < SECTIONS; i++) {
         if (buffer_len(&s->lines[i]) > 0)
             (void)fprintf(to, "\n%s:\n%.*s", headings[i], VIEW_ARG(buffer_view(&s->lines[i])));
     }
-    (void)fprintf(to, "\nThe steps of the switch are in docs/deploy/from-emqx.md.\n");
+    (void)fprintf(to, "\nThe steps of the switch are in docs/deploy/%s.md.\n", s->source.nanomq ? "edge" : "from-emqx");
     return s->report.errors > 0;
+}
+
+/* `open` is NULL for a folder. */
+static int run_survey(struct survey *s, const char *open, FILE *to)
+{
+    const char *file = s->source.nanomq ? nanomq_file(s->source.nanomq) : s->source.file;
+
+    if (s->source.file && access(s->source.file, R_OK) != 0) {
+        (void)fprintf(to, "Error: cannot read %s: %s\n", s->source.file, strerror(errno));
+        return 1;
+    }
+    if (s->source.file && conf_file_is_of_emqx_4(s->source.file)) {
+        (void)fprintf(to, "%s: %s\n", s->source.file, CONF_EMQX_4_ADVICE);
+        return 1;
+    }
+    if (open)
+        add_needed_settings(s, file, open);
+    survey_settings(s);
+    if (!s->source.nanomq)
+        add_general_notes(s);
+    else if (obstacles_runs_in_image() && access("/bin/sh", X_OK) != 0)
+        buffer_printf(&s->lines[MISSING],
+                      "  The image has no shell. Use `mainspring-edge ping` as its health check, or "
+                      "build it with --build-arg BASE=busybox.\n");
+    return print_survey(s, file, to);
+}
+
+static void survey_fini(struct survey *s)
+{
+    for (int i = 0; i < SECTIONS; i++)
+        buffer_fini(&s->lines[i]);
+    conf_report_fini(&s->report);
+    arena_fini(&s->arena);
+}
+
+int migrate_settings(const struct conf_source *source, const char *open, FILE *to)
+{
+    struct survey s = { .source = *source };
+    int           code;
+
+    assert(source->override_count == 0);
+    arena_init(&s.arena);
+    conf_report_init(&s.report);
+    code = run_survey(&s, open, to);
+    survey_fini(&s);
+    return code;
 }
 
 static int report_on(const char *dir, const char *data_dir, FILE *to)
 {
-    struct survey s = { .dir = dir };
+    struct survey s = { .dir = dir, .source.environment = obstacles_runs_in_image() ? environ : nullptr };
     int           code = 1;
 
     arena_init(&s.arena);
     conf_report_init(&s.report);
-    s.source.overrides = s.overrides;
     s.source.file = existing(&s, dir, "etc/emqx.conf");
     if (!s.source.file)
         s.source.file = existing(&s, dir, "emqx.conf");
     s.source.data_dir = data_dir ? data_dir : existing(&s, dir, "data");
     read_version(&s);
-    if (!s.source.file) {
-        (void)fprintf(to, "Error: %s has no readable etc/emqx.conf or emqx.conf\n", dir);
-    } else if (conf_file_is_of_emqx_4(s.source.file)) {
-        (void)fprintf(to, "%s: %s\n", s.source.file, CONF_EMQX_4_ADVICE);
-    } else {
-        survey_settings(&s);
-        add_general_notes(&s);
-        code = print_survey(&s, to);
-    }
-    for (int i = 0; i < SECTIONS; i++)
-        buffer_fini(&s.lines[i]);
-    conf_report_fini(&s.report);
-    arena_fini(&s.arena);
+    if (s.source.file || (s.source.data_dir && existing(&s, s.source.data_dir, "configs/cluster.hocon")))
+        code = run_survey(&s, nullptr, to);
+    else
+        (void)fprintf(to,
+                      "Error: %s has no readable etc/emqx.conf, emqx.conf or data/configs/cluster.hocon. To read "
+                      "variables, leave out the folder.\n",
+                      dir);
+    survey_fini(&s);
     return code;
 }
 

@@ -18,9 +18,5 @@ void dry_run_files(struct conf *conf, const json_t *only, struct conf_report *re
 
 /* auth_dry_find_allow_all(), for `ctl` of a running node. Thread: any that may read a file. */
 bool dry_run_find_allow_all(const struct conf *conf, struct buffer *out);
-/* The secure profile refuses every client of every listener. It only reads the snapshot. */
-bool dry_run_refuses_all_clients(const struct conf *conf);
-/* A gateway listens on loopback because it has no file, and nothing else names an address. It only reads the snapshot. */
-bool dry_run_is_local_for_lack_of_file(const struct conf *conf);
 /* The part of dry_run() that says what the secure profile will refuse. It only reads the snapshot. */
 void dry_run_profile(const struct conf *conf, struct conf_report *report);

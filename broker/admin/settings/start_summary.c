@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "broker/admin/admin.h"
-#include "broker/admin/settings/dry_run.h"
+#include "broker/admin/settings/obstacles.h"
 #include "broker/core/broker.h"
 #include "broker/core/transport/listener.h"
 #include "broker/lib/base/buffer.h"
@@ -50,6 +50,43 @@ static bool dashboard_lacks_tls(const struct conf *conf)
     return admin_listener_is_on(http->enable, &http->bind) && admin_http_needs_tls(conf);
 }
 
+static void add_closed_listeners(struct buffer *out, const struct conf *conf)
+{
+    for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
+        if (obstacles_blocks_listener(conf, l))
+            buffer_printf(out, "Listener %s:%s refuses every client, because it has no authenticator.\n",
+                          conf_listener_type_name(l->type), l->name);
+    }
+}
+
+static void add_obstacles(struct buffer *out, const struct broker *b, const struct conf *conf)
+{
+    if (obstacles_hides_dashboard(conf))
+        buffer_printf(out, "The dashboard and the REST API cannot be reached from outside this container.\n"
+                           "  Set dashboard.listeners.https, or see docs/start/docker.md.\n");
+    if (obstacles_admits_nobody(conf))
+        buffer_printf(out,
+                      "No client can log in yet. Admit the first one with:\n  mainspring ctl --data %s admit NAME\n",
+                      b->data_dir);
+    else
+        add_closed_listeners(out, conf);
+    if (obstacles_lacks_rules(conf))
+        buffer_printf(out,
+                      "No rule allows anything. Only superusers, and clients whose login brings rules, can publish "
+                      "and subscribe.\n  Add rules to acl.conf, or admit clients with `mainspring ctl admit`.\n");
+    if (obstacles_is_local_for_lack_of_file(conf))
+        buffer_printf(out, "Only this machine can connect. To admit other hosts, write this /etc/nanomq.conf:\n"
+                           "  auth { allow_anonymous = false, password { USER = \"PASSWORD\" } }\n"
+                           "  To admit anybody, start with --url nmq-tcp://0.0.0.0:1883.\n");
+    if (conf->edge.unknown_guards_count > 0)
+        buffer_printf(out,
+                      "Listeners refuse every client, because of unknown keys or wrong values such as %s.\n"
+                      "  Correct or remove those that the warnings name.\n",
+                      conf->edge.unknown_guards[0].key);
+    if (obstacles_offer_command(conf, &b->source, "\n  ", out))
+        buffer_printf(out, "\n");
+}
+
 void start_summary_print(struct broker *b, struct view dashboards)
 {
     struct conf  *conf = broker_conf(b);
@@ -67,15 +104,7 @@ void start_summary_print(struct broker *b, struct view dashboards)
         buffer_printf(&out, "The dashboard is off, because other machines could reach it without TLS.\n"
                             "  Set dashboard.listeners.https, or bind dashboard.listeners.http to 127.0.0.1.\n"
                             "  Behind a proxy that terminates TLS, set dashboard.listeners.http.behind_tls = true.\n");
-    if (dry_run_refuses_all_clients(conf))
-        buffer_printf(&out,
-                      "No client can log in yet. Admit the first one in the dashboard, or with:\n"
-                      "  mainspring ctl --data %s admit NAME\n",
-                      b->data_dir);
-    if (dry_run_is_local_for_lack_of_file(conf))
-        buffer_printf(&out, "Only this machine can connect. To admit other hosts, write this /etc/nanomq.conf:\n"
-                            "  auth { allow_anonymous = false, password { USER = \"PASSWORD\" } }\n"
-                            "  To admit anybody, start with --url nmq-tcp://0.0.0.0:1883.\n");
+    add_obstacles(&out, b, conf);
     (void)fprintf(stderr, "%.*s", VIEW_ARG(buffer_view(&out)));
     buffer_fini(&out);
     conf_unref(conf);

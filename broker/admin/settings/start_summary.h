@@ -9,7 +9,7 @@
 
 struct broker;
 
-/* The open listeners, the dashboard's address and, while no client can log in, the next step. `dashboards` has a line "NAME ADDRESS"
+/* The open listeners, the dashboard's address and what keeps clients from working. `dashboards` has a line "NAME ADDRESS"
  * for each listener of the dashboard. */
 void start_summary_print(struct broker *b, struct view dashboards);
 void start_summary_print_failure(enum status st);

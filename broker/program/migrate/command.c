@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "broker/admin/migrate/installation.h"
+#include "broker/admin/settings/obstacles.h"
 #include "broker/lib/expr/regex.h"
 #include "broker/program/commands.h"
 #include "broker/program/migrate/steps.h"
@@ -120,9 +121,14 @@ static const struct step {
 
 static int print_usage(FILE *to)
 {
-    (void)fprintf(to, "Usage: mainspring migrate --from emqx DIR [--data DIR]\n"
-                      "           report what becomes of the settings of an EMQX installation\n"
-                      "       mainspring migrate STEP [--from URL] [--data DIR | -c FILE] [OPTION]...\n");
+    (void)fprintf(to,
+                  "Usage: mainspring migrate --from emqx [-c FILE] [--data DIR] [--open NAME,...]\n"
+                  "       mainspring migrate --from nanomq [--conf FILE] [--data DIR] [--open NAME,...]\n"
+                  "           add the settings that the installation needs to its file, or print them as variables;\n"
+                  "           it opens only what you name: anonymous, certificates, topics, api, unknown-keys\n"
+                  "       mainspring migrate --from emqx DIR [--data DIR]\n"
+                  "           report on the folder of an EMQX installation, and change nothing\n"
+                  "       mainspring migrate STEP [--from URL] [--data DIR | -c FILE] [OPTION]...\n");
     for (size_t i = 0; i < ARRAY_LEN(steps); i++)
         (void)fprintf(to, "  %-9s%s\n           %s\n", steps[i].name, steps[i].help, steps[i].options);
     (void)fprintf(
@@ -285,7 +291,7 @@ static int run_step(struct move *m, const struct step *step, const struct option
 /* NULL: the words are those of the report, whose folder may have the name of a step. */
 static const struct step *find_step(const struct options *o)
 {
-    bool is_report = o->word_count == 0 || (o->from && strcmp(o->from, "emqx") == 0);
+    bool is_report = o->word_count == 0 || o->source || (o->from && strcmp(o->from, "emqx") == 0);
 
     for (int i = 1; i < o->word_count; i++)
         is_report |= strcmp(o->words[i - 1], "--from") == 0 && strcmp(o->words[i], "emqx") == 0;
@@ -296,13 +302,24 @@ static const struct step *find_step(const struct options *o)
     return NULL;
 }
 
-static int report_on_folder(struct options *o)
+static int survey_installation(struct options *o)
 {
+    struct conf_source source;
+
     if (o->word_count > 0 && !options_parse(o->word_count - 1, o->words + 1, o, NO_WORDS))
         return 2;
-    if (o->word_count > 0 && o->from && strcmp(o->from, "emqx") == 0)
+    source = options_source(o);
+    if (!o->from || strcmp(o->from, source.nanomq ? "nanomq" : "emqx") != 0)
+        (void)fprintf(stderr, "mainspring: migrate needs --from emqx, --from nanomq, or a step\n");
+    else if (o->open && !obstacles_are_names(o->open))
+        (void)fprintf(stderr, "mainspring: --open has an unknown name: %s\n", o->open);
+    else if (o->word_count == 0 && source.override_count == 0)
+        return migrate_settings(&source, o->open ? o->open : "", stdout);
+    else if (o->word_count > 0 && !o->open && !source.nanomq)
         return migrate_report(o->words[0], o->data_dir, stdout);
-    (void)fprintf(stderr, "mainspring: migrate needs --from emqx and the folder of the installation, or a step\n");
+    else
+        (void)fprintf(stderr,
+                      "mainspring: migrate takes no --set, and a folder only with --from emqx and without --open\n");
     return print_usage(stderr);
 }
 
@@ -316,7 +333,7 @@ int program_migrate(const struct options *given)
     if (o.word_count > 0 && options_is_help(o.words[o.word_count - 1]))
         return print_usage(stdout);
     if (!step)
-        return report_on_folder(&o);
+        return survey_installation(&o);
     m.timeout_ms = (uint64_t)(step->run == print_status ? STATUS_TIMEOUT_S : TIMEOUT_S) * 1000;
     m.owned = json_array();
     m.line_counts = move_own(&m, json_object());

@@ -49,7 +49,7 @@ COPY conf/deploy/container/docker-entrypoint.sh conf/deploy/container/mainspring
     conf/deploy/container/mainspring-zone /usr/bin/
 
 LABEL org.opencontainers.image.version=0.8.0
-ENV EMQX_ETC_DIR=/opt/emqx/etc EMQX_LOG_DIR=/opt/emqx/log
+ENV EMQX_ETC_DIR=/opt/emqx/etc EMQX_LOG_DIR=/opt/emqx/log MAINSPRING_IMAGE=1
 USER 1000:1000
 WORKDIR /opt/emqx
 VOLUME ["/opt/emqx/data", "/opt/emqx/log"]

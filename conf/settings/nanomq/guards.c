@@ -2,18 +2,24 @@
  * guards.c - keys of a listener or of auth that no translation understood.
  *
  * Such a key may be a guard of a newer NanoMQ, or a misspelt one. It goes into edge.unknown_guards, and the listeners that
- * it may guard refuse every client (conf/settings/checks/guards.c).
+ * it may guard refuse every client (conf/settings/checks/guards.c), unless the owner has listed the key in ignore_keys.
  */
 #include "conf/settings/nanomq/reader.h"
 
 /* The entry after this many closes all listeners, and is the last. */
 constexpr size_t GUARDS_MAX = 100;
 
+static bool is_ignored_by_owner(struct reader *r, const char *path)
+{
+    return strstr(reader_printf(r, ",%s,", take_text(r, r->in, "ignore_keys", "")), reader_printf(r, ",%s,", path)) !=
+           nullptr;
+}
+
 static void add_guard(struct reader *r, const struct conf_value *v, const char *path, const char *listeners)
 {
     struct conf_value *list = peek(r->out, "edge.unknown_guards"), *guard;
 
-    if (count_of(list) > GUARDS_MAX)
+    if (count_of(list) > GUARDS_MAX || is_ignored_by_owner(r, path))
         return;
     list = list ? list : put_array(r, r->out, "edge.unknown_guards");
     guard = append_object(r, list, v);
@@ -60,6 +66,7 @@ void translate_unknown_guards(struct reader *r)
     struct conf_value *auth = peek(r->in, "auth"), *listeners = peek(r->in, "listeners");
     char               path[KEY_PATH_MAX];
 
+    (void)take_text(r, r->in, "ignore_keys", nullptr); /* it is known, also if no key needs it */
     if (auth)
         find_guards(r, auth, "auth", "");
     for (enum conf_listener_type type = 0; type < CONF_LISTENER_TYPES; type++)

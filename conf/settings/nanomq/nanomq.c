@@ -44,6 +44,7 @@ static const struct variable {
     { "MSQ_LEN",                        "mqtt.max_mqueue_len",                WORD },
     { "QOS_DURATION",                   "mqtt.retry_interval",                SECONDS },
     { "ALLOW_ANONYMOUS",                "auth.allow_anonymous",               SWITCH },
+    { "IGNORE_KEYS",                    "ignore_keys",                        WORD },
     { "WEBSOCKET_ENABLE",               "switch.ws",                          SWITCH },
     { "WEBSOCKET_TLS_ENABLE",           "switch.wss",                         SWITCH },
     { "WEBSOCKET_URL",                  "listeners.ws.bind",                  URL },
