@@ -268,10 +268,8 @@ static int run_survey(struct survey *s, const char *open, FILE *to)
     survey_settings(s);
     if (!s->source.nanomq)
         add_general_notes(s);
-    else if (obstacles_runs_in_image() && access("/bin/sh", X_OK) != 0)
-        buffer_printf(&s->lines[MISSING],
-                      "  The image has no shell. Use `mainspring-edge ping` as its health check, or "
-                      "build it with --build-arg BASE=busybox.\n");
+    else
+        obstacles_note_missing_shell("  ", &s->lines[MISSING]);
     return print_survey(s, file, to);
 }
 

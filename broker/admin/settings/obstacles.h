@@ -31,6 +31,9 @@ bool obstacles_offer_command(const struct conf *conf, const struct conf_source *
 
 /* Whether the process runs in one of the project's container images. */
 bool obstacles_runs_in_image(void);
+/* Appends a line if that image has no shell, which the health checks of NanoMQ's users often need. */
+void obstacles_note_missing_shell(const char *indent, struct buffer *out);
+
 /* Whether the listener has an enabled authenticator, or an ExHook server that may decide. */
 bool obstacles_has_login(const struct conf *conf, const struct conf_listener *l);
 /* Whether the listener serves other hosts, and refuses all of them for lack of an authenticator. */
