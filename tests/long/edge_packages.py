@@ -158,9 +158,11 @@ def test_the_image_builds_from_scratch_and_serves_without_a_configuration(tmp_pa
     (root / "dev").mkdir(exist_ok=True)
     run("mknod", "-m", "444", root / "dev/urandom", "c", 1, 9)
     start = f'ip link set lo up && exec chroot --userspec={user} "$0" "$@"'
-    with subprocess.Popen(["unshare", "--net", "sh", "-c", start, root, *command]) as broker:
+    with subprocess.Popen(["unshare", "--net", "sh", "-c", start, root, *command], env={**os.environ, "MAINSPRING_IMAGE": "1"},
+                          stderr=(tmp_path / "stderr").open("w")) as broker:
         try:
             eventually((root / "tmp/nanomq/nanomq.pid").exists)
+            eventually(lambda: "The image has no shell" in (tmp_path / "stderr").read_text())
             inside = ("nsenter", "--target", broker.pid, "--net", "chroot", f"--userspec={user}", root, "/usr/bin/nanomq")
             run(*inside, "pub", "-t", "t", "-m", "kept", "-q", 1, "-r")
             assert run(*inside, "sub", "-t", "t", "-L", 1) == "t: kept" and (root / folder[1:] / "store").is_dir()

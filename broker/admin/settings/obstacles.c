@@ -34,6 +34,15 @@ bool obstacles_runs_in_image(void)
     return getenv("MAINSPRING_IMAGE") != nullptr;
 }
 
+void obstacles_note_missing_shell(const char *indent, struct buffer *out)
+{
+    if (obstacles_runs_in_image() && access("/bin/sh", X_OK) != 0)
+        buffer_printf(out,
+                      "%sThe image has no shell. Use `mainspring-edge ping` as its health check, or build it with "
+                      "--build-arg BASE=busybox.\n",
+                      indent);
+}
+
 /* ---- logins ---- */
 
 /* It may decide about logins and access. */

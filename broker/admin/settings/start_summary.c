@@ -83,6 +83,7 @@ static void add_obstacles(struct buffer *out, const struct broker *b, const stru
                       "Listeners refuse every client, because of unknown keys or wrong values such as %s.\n"
                       "  Correct or remove those that the warnings name.\n",
                       conf->edge.unknown_guards[0].key);
+    obstacles_note_missing_shell("", out);
     if (obstacles_offer_command(conf, &b->source, "\n  ", out))
         buffer_printf(out, "\n");
 }
