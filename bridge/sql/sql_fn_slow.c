@@ -41,6 +41,22 @@ static bool check_large_integers(struct eval *e, struct view program, struct vie
                      (int)min_size(large.len, 30), large.p);
 }
 
+/* libjq also rounds what it computes or parses. What remains large after this check is a float. */
+static bool check_large_results(struct eval *e, struct view json, struct buffer *results)
+{
+    struct view   computed = jq_find_computed_large_integer(json, buffer_view(results));
+    struct buffer with_floats = { 0 };
+
+    if (computed.len > 0)
+        return eval_fail(e, "jq: the result %.*s may be rounded; compute integers from 2^53 on in SQL",
+                         VIEW_ARG(computed));
+    if (jq_write_large_integers_as_floats(buffer_view(results), &with_floats).len > 0) {
+        buffer_fini(results);
+        *results = with_floats;
+    }
+    return true;
+}
+
 /* jq(program, json [, milliseconds]): the list of its results. */
 FN(jq)
 {
@@ -58,7 +74,8 @@ FN(jq)
     buffer_init(&results);
     ms = ms > 0 ? ms : 0;
     ok = run_program(e, program, json.string, (uint64_t)ms, &results) &&
-         (!e->is_strict || check_large_integers(e, program, json.string, (uint64_t)ms, buffer_view(&results)));
+         (!e->is_strict || (check_large_integers(e, program, json.string, (uint64_t)ms, buffer_view(&results)) &&
+                            check_large_results(e, json.string, &results)));
     if (ok) {
         text_begin(e);
         ok = text_add(e, buffer_view(&results)) && text_keep(e, &json) && json_read(e, json.string, out) == ST_OK;

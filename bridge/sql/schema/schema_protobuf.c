@@ -85,6 +85,14 @@ static struct value scalar_value(const struct proto_field *f, uint64_t raw)
     }
 }
 
+/* Protobuf's own libraries drop the higher bits. Those of a negative number may be its sign extension. */
+static bool exceeds_32_bit_field(enum proto_type type, uint64_t raw)
+{
+    bool may_extend_sign = type == PROTO_INT32 || type == PROTO_UINT32 || type == PROTO_ENUM;
+
+    return raw > UINT32_MAX && (type == PROTO_SINT32 || (may_extend_sign && raw < (uint64_t)INT32_MIN));
+}
+
 static bool skip_field(struct cursor *c, enum wire wire, unsigned depth)
 {
     switch (wire) {
@@ -118,6 +126,9 @@ static bool read_one(struct eval *e, const struct proto_field *f, struct cursor 
 
         if (f->type == PROTO_UINT64 || f->type == PROTO_FIXED64)
             return !cursor_failed(c) && integer_of_unsigned(e, raw, out);
+        if (e->is_strict && exceeds_32_bit_field(f->type, raw))
+            return eval_fail(e, "the field \"%.*s\" has a number of more than 32 bits", (int)min_size(f->name.len, 60),
+                             f->name.p);
         *out = scalar_value(f, raw);
         return !cursor_failed(c);
     }

@@ -119,6 +119,31 @@ static void test_the_dialect_of_emqx_passes_on_what_does_not_fit(void **state UN
     sql_set_standard(true);
 }
 
+static void test_an_int_value_of_more_than_32_bits_is_not_cut(void **state UNUSED)
+{
+    static const struct {
+        bool        is_standard;
+        const char *bytes, *expected;
+    } cases[] = {
+        { true, "\x12\x08\x20\3\x50\x85\x80\x80\x80\x10", "\"int_value\" has a number of more than 32 bits" }, /* 2^32 + 5 */
+        { true, "\x12\x0D\x20\3\x50\xFF\xFF\xFF\xFF\xF7\xFF\xFF\xFF\xFF\1", "more than 32 bits" }, /* -2^31 - 1 */
+        { true, "\x12\x0D\x20\3\x50\x80\x80\x80\x80\xF8\xFF\xFF\xFF\xFF\1", "{\"v\":-2147483648}" },
+        { false, "\x12\x08\x20\3\x50\x85\x80\x80\x80\x10", "{\"v\":5}" },
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct buffer out = { 0 };
+
+        sql_set_standard(cases[i].is_standard);
+        run("FOREACH [spb_decode(payload)] AS d DO d.metrics[1].value AS v FROM t", view_of(cases[i].bytes), &out);
+        buffer_append(&out, "", 1);
+        if (!strstr(buffer_view(&out).p, cases[i].expected))
+            fail_msg("case %zu gave %s", i, buffer_view(&out).p);
+        buffer_fini(&out);
+    }
+    sql_set_standard(true);
+}
+
 static void test_a_data_set_of_12000_cells_fits_the_memory_limit(void **state UNUSED)
 {
     struct buffer bytes = { 0 }, out = { 0 };
@@ -144,6 +169,7 @@ int main(void)
     const struct CMUnitTest  tests[] = {
         cmocka_unit_test(test_only_the_bits_of_a_type_or_their_sign_extension_fit),
         cmocka_unit_test(test_the_limits_of_each_type_hold_at_every_depth),
+        cmocka_unit_test(test_an_int_value_of_more_than_32_bits_is_not_cut),
         cmocka_unit_test(test_a_data_set_of_12000_cells_fits_the_memory_limit),
         cmocka_unit_test(test_the_dialect_of_emqx_passes_on_what_does_not_fit),
     };
