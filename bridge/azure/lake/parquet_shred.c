@@ -1,5 +1,4 @@
 /* parquet_shred.c - checks a record against the schema and splits it into cells with definition and repetition levels. */
-#include <float.h>
 #include <math.h>
 
 #include "bridge/azure/lake/parquet_schema.h"
@@ -70,7 +69,7 @@ static bool to_real(const struct value *v, bool is_float, double *out)
         *out = is_float ? (double)(float)v->number : (double)v->number;
         return *out < INT64_LIMIT && (int64_t)*out == v->number;
     }
-    if (v->type != VALUE_FLOAT || value_is_long(v) || (is_float && isfinite(v->real) && fabs(v->real) > FLT_MAX))
+    if (v->type != VALUE_FLOAT || value_is_long(v) || (is_float && isfinite(v->real) && isinf((float)v->real)))
         return false;
     *out = is_float ? (double)(float)v->real : v->real;
     return true;
