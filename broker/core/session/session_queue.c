@@ -3,6 +3,7 @@
 
 #include "broker/core/hook.h"
 #include "broker/core/limits/burst_room.h"
+#include "broker/core/limits/memory_budget.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/session/session_drops.h"
 #include "broker/core/worker.h"
@@ -23,11 +24,27 @@ uint8_t session_priority(const struct session *s, const struct message *m)
     return s->zone->mqtt.mqueue_default_priority == CONF_MQUEUE_HIGHEST ? 255 : 0;
 }
 
+/* Sparkplug demands QoS 0, but a host that misses one message must ask for all births again. So a connected client's count limit
+ * gives way to such messages, up to this size of its queue. */
+constexpr unsigned SPARKPLUG_MEMORY_PARTS = 8;
+constexpr uint64_t SPARKPLUG_MAX_BYTES = 256 * MIB;
+
+/* A mountpoint may come first. */
+static bool is_sparkplug(struct view topic)
+{
+    const char *at = memmem(topic.p, topic.len, "spBv1.0/", strlen("spBv1.0/"));
+
+    return at && (at == topic.p || at[-1] == '/');
+}
+
 static void make_room_for_burst(struct session *s, const struct message *m)
 {
     uint64_t room = burst_room_for(m);
     uint32_t configured = mqueue_count_limit(s->zone->mqtt.max_mqueue_len);
 
+    if (m->qos == 0 && s->mqueue->is_auto && UNLIKELY(is_sparkplug(message_topic(m))) &&
+        s->mqueue->bytes < memory_share(SPARKPLUG_MEMORY_PARTS, SPARKPLUG_MAX_BYTES))
+        s->mqueue->limit = max_u32(s->mqueue->limit, s->mqueue->count + configured);
     if (UNLIKELY(burst_room_is_delayed(m)))
         s->mqueue->limit = burst_room_limit_with_delayed(m, s->mqueue->limit, configured);
     if (room > 0)
