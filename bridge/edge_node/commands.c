@@ -86,7 +86,7 @@ static struct view find_tag(struct cursor tags, const struct value *metric, uint
 {
     const struct value *name = map_find(metric, VIEW("name"));
     struct view         wanted = name ? name->string : VIEW("");
-    uint64_t            wanted_alias = (uint64_t)integer_at(metric, VIEW("alias"), -1);
+    uint64_t            wanted_alias = alias_without_birth((uint64_t)integer_at(metric, VIEW("alias"), -1));
 
     while (cursor_left(&tags) > 0) {
         uint64_t    alias = read_le(&tags, 8);
@@ -181,12 +181,14 @@ static const struct value *decode_command(struct eval *e, struct view bytes, boo
 {
     const struct value *metrics = NULL;
 
+    e->is_strict = true; /* no number is cut to its field; one beyond its data type gets a result from the device */
     if (is_retained) /* [tck-id-payloads-dcmd-retain] */
         (void)eval_fail(e, "it is retained");
     else if (bytes.len > PAYLOAD_MAX)
         (void)eval_fail(e, "it is larger than 64 KB");
     else if (sparkplug_read_payload(e, bytes, payload))
         metrics = map_find(payload, VIEW("metrics"));
+    e->is_strict = false;
     if (e->status == ST_OK && (!metrics || metrics->count == 0 || metrics->count > METRICS_MAX))
         (void)eval_fail(e, "it must have 1 to %d metrics", METRICS_MAX);
     return e->status == ST_OK ? metrics : NULL;

@@ -20,6 +20,8 @@ enum {
     PACKETS_PER_POLL = 100,
     PUBLISH_HEADER_MAX = 10,
     HOST_WILL_MS = 15000, /* the will of a failed node's client has come by then */
+    HOST_DEATH_MS = 120000, /* a server notices a silent host by then, if its keep alive is at most 80 s */
+    SECOND_SLACK = 2,       /* ages are differences of whole seconds */
 };
 
 struct edge_server {
@@ -34,6 +36,7 @@ struct edge_server {
     bool     watches_host;
     uint64_t host_site;   /* of reporter_find_client() */
     uint64_t will_due_ms; /* an absent host is awaited until then */
+    uint64_t state_ms;    /* when its STATE was first seen */
 };
 
 /* A STATE that is older than the last one does not count [tck-id-message-flow-edge-node-birth-publish-phid-wait-timestamp]
@@ -105,22 +108,40 @@ static void seek_on_worker(UNUSED struct worker *w, void *state)
         hook_retained_may_be_on_disk(s->topic, &s->may_be_on_disk);
 }
 
+/* For a host whose connection cannot be watched. */
+static void assume_host_served(struct host_state *host)
+{
+    host->served_ms = clock_monotonic_ms() - min_u64(clock_monotonic_ms(), HOST_DEATH_MS);
+}
+
+/* A packet is a sign of life only on the connection that has sent the STATE, and while no message waits for it. */
+static void note_sign_of_life(const struct edge_server *s, struct client_sighting seen, uint64_t asked_ms,
+                              struct host_state *host)
+{
+    if (seen.presence == CLIENT_READY && ((uint64_t)seen.connected_s + SECOND_SLACK) * 1000 >= asked_ms - s->state_ms)
+        host->served_ms = asked_ms - min_u64(asked_ms, ((uint64_t)seen.silent_s + SECOND_SLACK) * 1000);
+}
+
 /* The STATE outlives a host's connection to a failed node, until its will comes. If none comes, the STATE's sender was not the
  * host's own connection, but for example a link, and only the STATE counts. */
-static bool is_host_unready(struct edge_server *s, const struct message *state)
+static void watch_host(struct edge_server *s, const struct message *state, struct host_state *host)
 {
-    struct view          username, client_id = message_sender(state, &username);
-    enum client_presence presence;
+    struct view            username, client_id = message_sender(state, &username);
+    uint64_t               asked_ms = clock_monotonic_ms();
+    struct client_sighting seen;
 
-    if (!s->watches_host || client_id.len == 0)
-        return false;
-    presence = reporter_find_client(client_id, &s->host_site);
-    if (presence != CLIENT_ABSENT) {
-        s->will_due_ms = clock_monotonic_ms() + HOST_WILL_MS;
-        return presence == CLIENT_SLOW;
+    if (!s->watches_host || client_id.len == 0) {
+        assume_host_served(host);
+        return;
     }
-    s->watches_host = clock_monotonic_ms() < s->will_due_ms;
-    return s->watches_host;
+    seen = reporter_find_client(client_id, &s->host_site);
+    note_sign_of_life(s, seen, asked_ms, host);
+    if (seen.presence != CLIENT_ABSENT) {
+        s->will_due_ms = clock_monotonic_ms() + HOST_WILL_MS;
+        host->is_unready = seen.presence == CLIENT_SLOW;
+    } else {
+        host->is_unready = s->watches_host = clock_monotonic_ms() < s->will_due_ms;
+    }
 }
 
 /* Every node has the retained STATE, wherever the host is connected. */
@@ -142,11 +163,14 @@ static void poll_retained_state(struct edge_server *s, struct host_state *host)
     if (!before.is_online || host->timestamp != before.timestamp) {
         s->watches_host = true;
         s->host_site = 0;
+        s->state_ms = clock_monotonic_ms();
         /* The first STATE may be from before a failure. */
         s->will_due_ms = s->has_polled ? 0 : clock_monotonic_ms() + HOST_WILL_MS;
     }
     s->has_polled = true;
-    host->is_unready = found.message && host->is_online && is_host_unready(s, found.message);
+    host->is_unready = false;
+    if (found.message && host->is_online)
+        watch_host(s, found.message, host);
     message_unref(found.message);
 }
 
@@ -344,7 +368,9 @@ bool edge_server_poll(struct edge_server *s, bool *is_subscribed, struct host_st
 {
     bool ok = !s->link || poll_link(s, host, error);
 
-    if (!s->link && buffer_len(&s->state_topic) > 0)
+    if (s->link)
+        assume_host_served(host);
+    else if (buffer_len(&s->state_topic) > 0)
         poll_retained_state(s, host);
     *is_subscribed = s->is_subscribed;
     return ok;

@@ -17,6 +17,7 @@ struct host_state {
     bool    is_online;
     int64_t timestamp;
     bool    is_unready; /* it is online, but would miss messages: on this broker, its connection is congested or gone */
+    uint64_t served_ms; /* monotonic: what was sent before counts as received. 0: this poll has learnt nothing */
 };
 
 /* `death` is the payload of the will. `attempt` chooses the first of a connector's servers to try. */

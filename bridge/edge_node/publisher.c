@@ -11,7 +11,8 @@
 #include "broker/lib/base/mem.h"
 
 struct edge_metric {
-    struct table_item item; /* its hash is the alias */
+    struct table_item item; /* its hash is tag_alias() */
+    bool              is_obscured; /* history was sent after its current value */
     uint8_t           datatype;
     uint16_t          quality;
     uint64_t          ts_ms;
@@ -25,6 +26,8 @@ struct edge_device {
     uint64_t             epoch, layout;
     bool                 is_online, is_born;
     bool                 has_outdated_birth;
+    bool                 has_history; /* since the last review */
+    uint8_t              births; /* since the last NBIRTH */
     struct table         by_alias;
     struct edge_metric **metrics;
     size_t               count;
@@ -90,7 +93,7 @@ static void put_text_property(struct buffer *json, const char *text)
 
 /* Data has the type too, against [tck-id-payloads-metric-datatype-not-req], because Eclipse Tahu's JavaScript library decodes
  * no value without it. It always has the quality, so that no host keeps a bad one. */
-static void put_metric(struct buffer *json, const struct entry *e, enum purpose purpose)
+static void put_metric(struct buffer *json, const struct edge_device *d, const struct entry *e, enum purpose purpose)
 {
     const struct edge_metric    *m = e->metric;
     const struct report_reading *r = &e->reading;
@@ -100,7 +103,7 @@ static void put_metric(struct buffer *json, const struct entry *e, enum purpose 
     /* [tck-id-payloads-name-birth-data-requirement] [tck-id-payloads-metric-datatype-req]; null becomes is_null
      * [tck-id-operational-behavior-data-publish-dbirth-values] */
     buffer_printf(json, "{\"alias\":%llu,\"timestamp\":%llu,\"datatype\":%u,\"value\":%.*s",
-                  (unsigned long long)m->item.hash, (unsigned long long)r->ts_ms,
+                  (unsigned long long)alias_in_birth(m->item.hash, d->births - 1u), (unsigned long long)r->ts_ms,
                   r->datatype ? r->datatype : DATATYPE_STRING, VIEW_ARG(r->value));
     if (purpose ==
         FOR_BIRTH) { /* [tck-id-payloads-alias-birth-requirement] [tck-id-payloads-alias-data-cmd-requirement] */
@@ -138,7 +141,7 @@ static void add_entry(struct buffer *entries, struct edge_metric *m, struct repo
 }
 
 /* By time [tck-id-operational-behavior-data-publish-dbirth-order], but the readings of one tag keep their order. */
-static void send_entries(struct publisher *p, const struct edge_device *d, struct buffer *entries, enum purpose purpose)
+static void send_entries(struct publisher *p, struct edge_device *d, struct buffer *entries, enum purpose purpose)
 {
     struct entry *all = (struct entry *)(void *)entries->data;
     size_t        count = buffer_len(entries) / sizeof(*all);
@@ -148,28 +151,59 @@ static void send_entries(struct publisher *p, const struct edge_device *d, struc
         qsort(all, count, sizeof(*all), compare_entries);
     for (size_t i = 0; i < count; i++) {
         buffer_append(&json, ",", i > 0);
-        put_metric(&json, &all[i], purpose);
+        put_metric(&json, d, &all[i], purpose);
+        all[i].metric->is_obscured = purpose == FOR_HISTORY;
     }
+    d->has_history |= purpose == FOR_HISTORY;
     if (count > 0 || purpose == FOR_BIRTH)
         send_message(p, purpose == FOR_BIRTH ? "DBIRTH" : "DDATA", d->name, buffer_view(&json));
     buffer_fini(&json);
     buffer_fini(entries);
 }
 
-/* Every metric, with its current value [tck-id-operational-behavior-data-publish-dbirth]. */
+/* Every metric, with its current value [tck-id-operational-behavior-data-publish-dbirth]. It has the time of the birth, because
+ * Ignition ignores a value that is older than the death before it. */
 static void send_birth(struct publisher *p, struct edge_device *d)
+{
+    struct buffer entries = { 0 };
+    uint64_t      now_ms = clock_unix_ms();
+
+    assert(d->births < BIRTHS_PER_NBIRTH);
+    d->births++;
+    for (size_t i = 0; i < d->count; i++) {
+        struct edge_metric *m = d->metrics[i];
+        uint16_t                  quality = !d->is_online && m->quality == CODE_GOOD ? CODE_STALE : m->quality;
+
+        add_entry(&entries, m, (struct report_reading){ .ts_ms = now_ms, .quality = quality, .value = view_of(m->value) });
+    }
+    send_entries(p, d, &entries, FOR_BIRTH);
+    d->is_born = true;
+    d->has_outdated_birth = false;
+}
+
+/* When the device's aliases are used up, an NBIRTH makes hosts forget them. */
+static void send_next_birth(struct publisher *p, struct edge_device *d)
+{
+    bool needs_node_birth = d->births == BIRTHS_PER_NBIRTH;
+
+    if (needs_node_birth)
+        publisher_send_births(p);
+    if (!needs_node_birth || !d->is_born)
+        send_birth(p, d);
+}
+
+/* A host that ignores is_historical has taken the last value of the history for the current one. */
+static void repeat_obscured_values(struct publisher *p, struct edge_device *d)
 {
     struct buffer entries = { 0 };
 
     for (size_t i = 0; i < d->count; i++) {
         struct edge_metric *m = d->metrics[i];
-        uint16_t                  quality = !d->is_online && m->quality == CODE_GOOD ? CODE_STALE : m->quality;
 
-        add_entry(&entries, m, (struct report_reading){ .ts_ms = m->ts_ms, .quality = quality, .value = view_of(m->value) });
+        if (m->is_obscured)
+            add_entry(&entries, m, (struct report_reading){ .ts_ms = m->ts_ms, .quality = m->quality, .value = view_of(m->value) });
     }
-    send_entries(p, d, &entries, FOR_BIRTH);
-    d->is_born = true;
-    d->has_outdated_birth = false;
+    send_entries(p, d, &entries, FOR_DATA);
 }
 
 /* [tck-id-operational-behavior-device-ddeath] [tck-id-payloads-ddeath-seq] */
@@ -346,6 +380,7 @@ void publisher_send_births(struct publisher *p)
     buffer_fini(&json);
     for (size_t i = 0; i < p->_count; i++) { /* before any data [tck-id-payloads-dbirth-order] */
         p->_devices[i]->is_born = false;
+        p->_devices[i]->births = 0;
         if (p->_devices[i]->is_online)
             send_birth(p, p->_devices[i]);
     }
@@ -365,7 +400,7 @@ void publisher_send_report(struct publisher *p, const struct report *r)
     if (r->generation != p->generation || is_of_former_owner(p, d, r)) {
         take_past_values(d, r, true, &entries);
         if (buffer_len(&entries) > 0 && (!d->is_born || d->has_outdated_birth))
-            send_birth(p, d);
+            send_next_birth(p, d);
         send_entries(p, d, &entries, FOR_HISTORY);
         return;
     }
@@ -378,7 +413,7 @@ void publisher_send_report(struct publisher *p, const struct report *r)
     } else {
         buffer_clear(&entries);
         take_past_values(d, r, false, &entries);
-        send_birth(p, d);
+        send_next_birth(p, d);
         send_entries(p, d, &entries, FOR_HISTORY);
     }
     buffer_fini(&entries);
@@ -390,6 +425,9 @@ void publisher_review(struct publisher *p)
         struct edge_device *d = p->_devices[i];
 
         d->is_online = d->is_online && p->is_owned(d->name, d->epoch);
+        if (d->is_born && d->is_online && d->has_history)
+            repeat_obscured_values(p, d);
+        d->has_history = false;
         send_death_if_due(p, d);
     }
 }

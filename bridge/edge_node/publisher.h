@@ -31,7 +31,7 @@ void publisher_learn(struct publisher *p, const struct report *r);
 /* NBIRTH, and a DBIRTH for each device that is online. */
 void publisher_send_births(struct publisher *p);
 void publisher_send_report(struct publisher *p, const struct report *r);
-/* DDEATH for the devices that are offline, or have lost their owner. */
+/* DDEATH for the devices that are offline, or have lost their owner. For the others, the current values that history has followed. */
 void publisher_review(struct publisher *p);
 /* Appends the payload of an NDEATH. */
 void publisher_put_death(uint8_t bd_seq, struct buffer *out);

@@ -6,7 +6,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "storage/shard/placement.h"
 
-enum { REPORT_VERSION = 1, ALIAS_BITS = 49 }; /* seven bytes on the wire, and exact in JavaScript */
+enum { REPORT_VERSION = 1, ALIAS_BITS = 49 }; /* seven bytes on the wire */
 
 /* By enum tag_type. A u32 is an Int64, because libraries disagree about the field of a UInt32. */
 static const uint8_t datatypes[TAG_UNKNOWN + 1] = { 11, 5, 1, 6, 2, 4, 3, 8, 4, 9, 10, 12, 13, 12, DATATYPE_UNKNOWN };
@@ -99,6 +99,17 @@ uint64_t tag_alias(struct view device, struct view tag)
     uint64_t both = hash_mix(stable_hash(device), 0x9e3779b97f4a7c15u) ^ stable_hash(tag);
 
     return both & ((UINT64_C(1) << ALIAS_BITS) - 1);
+}
+
+uint64_t alias_in_birth(uint64_t alias, unsigned birth)
+{
+    assert(birth < BIRTHS_PER_NBIRTH);
+    return alias | (uint64_t)birth << ALIAS_BITS;
+}
+
+uint64_t alias_without_birth(uint64_t wire_alias)
+{
+    return wire_alias & ~alias_in_birth(0, BIRTHS_PER_NBIRTH - 1);
 }
 
 void report_put_head(struct buffer *out, const struct report *r)

@@ -52,3 +52,9 @@ uint8_t tag_declared_datatype(const struct model *m, uint32_t tag);
 uint8_t tag_birth_datatype(const struct model *m, uint32_t tag);
 /* It depends only on the two names, so a command that a host made before a reload or a failover cannot reach another tag. */
 uint64_t tag_alias(struct view device, struct view tag);
+
+/* Eclipse Tahu's host rejects a DBIRTH that repeats an alias of an earlier one since the NBIRTH. So the alias on the wire has the
+ * number of the device's birth, from 0, above the bits of tag_alias(). With both it is still exact in JavaScript. */
+constexpr unsigned BIRTHS_PER_NBIRTH = 16;
+uint64_t alias_in_birth(uint64_t alias, unsigned birth);
+uint64_t alias_without_birth(uint64_t wire_alias);

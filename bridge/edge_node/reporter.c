@@ -121,7 +121,7 @@ struct question {
 
 struct client_question {
     uint64_t             from, number; /* likewise */
-    enum client_presence presence;
+    struct client_sighting sighting;
     size_t               client_id_len;
     char                 client_id[];
 };
@@ -135,16 +135,23 @@ static struct client_question *new_client_question(uint64_t from, uint64_t numbe
     return q;
 }
 
-/* For another node it answers, with nothing for an absent client, and frees the question. */
+/* For another node it frees the question, and answers presence1 connected4 silent4, or nothing for an absent client. */
 static void look_at_client(struct worker *w, void *question)
 {
     struct client_question *q = question;
+    struct buffer           answer = { 0 };
 
-    q->presence = client_presence(w, (struct view){ q->client_id, q->client_id_len });
+    q->sighting = client_presence(w, (struct view){ q->client_id, q->client_id_len });
     if (!q->from)
         return;
+    if (q->sighting.presence != CLIENT_ABSENT) {
+        put_le(&answer, q->sighting.presence, 1);
+        put_le(&answer, q->sighting.connected_s, 4);
+        put_le(&answer, q->sighting.silent_s, 4);
+    }
     if (!w->broker->stopped)
-        node_answer(w->broker->record_asks, q->from, q->number, (struct view){ &(char){ (char)q->presence }, q->presence != CLIENT_ABSENT });
+        node_answer(w->broker->record_asks, q->from, q->number, buffer_view(&answer));
+    buffer_fini(&answer);
     free(q);
 }
 
@@ -288,25 +295,35 @@ void reporter_call_and_wait(void (*fn)(struct worker *w, void *arg), void *arg)
     call_and_wait(service_worker(), fn, arg);
 }
 
-enum client_presence reporter_find_client(struct view client_id, uint64_t *site)
+/* A node below level 18 sends only the presence. Its client then seems new, so that it gives no sign of life. */
+static struct client_sighting read_sighting(struct cursor answer)
+{
+    struct client_sighting sighting = { .presence = read_u8(&answer) };
+
+    sighting.connected_s = (uint32_t)read_le(&answer, 4);
+    sighting.silent_s = (uint32_t)read_le(&answer, 4);
+    return sighting;
+}
+
+struct client_sighting reporter_find_client(struct view client_id, uint64_t *site)
 {
     struct client_question *q = new_client_question(0, 0, client_id);
     struct buffer           question = { 0 }, answer = { 0 };
-    enum client_presence    presence;
+    struct client_sighting  sighting;
 
     assert(client_id.len > 0);
     if (!*site)
         call_and_wait(client_presence_worker(service.broker, client_id), look_at_client, q);
-    presence = q->presence;
-    if (presence == CLIENT_ABSENT) {
+    sighting = q->sighting;
+    if (sighting.presence == CLIENT_ABSENT) {
         put_le(&question, INTAKE_SPARKPLUG, 1);
         put_le(&question, 0, 8);
         buffer_append_view(&question, client_id);
         *site = ask_other_nodes(*site, buffer_view(&question), &answer);
-        presence = *site ? (enum client_presence)buffer_view(&answer).p[0] : CLIENT_ABSENT;
+        sighting = read_sighting(cursor_of(buffer_view(&answer)));
     }
     buffer_fini(&question);
     buffer_fini(&answer);
     free(q);
-    return presence;
+    return sighting;
 }

@@ -25,7 +25,7 @@ void reporter_request_rebirth(void);
 bool reporter_take_rebirth_request(void);
 
 /* Asks the node *site, or all if that is 0, and sets *site for the next call. Thread: the sender's. */
-enum client_presence reporter_find_client(struct view client_id, uint64_t *site);
+struct client_sighting reporter_find_client(struct view client_id, uint64_t *site);
 /* The node_serve_fn for these questions. */
 void reporter_serve(void *broker, uint64_t from, uint64_t number, struct view question);
 

@@ -3,6 +3,8 @@
  *
  *   STANDBY ──this node sends the queue──► WAITING ──subscribed, and the primary host is online──► BORN
  *      ▲───────────────── NDEATH: another node sends the queue, the host is offline, or a failure ───┘
+ *
+ * Births begin a generation of reports (reporter.h). While older reports are sent as history, a lookahead sends the live ones.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,10 +15,13 @@
 #include "bridge/edge_node/mqtt_server.h"
 #include "bridge/edge_node/publisher.h"
 #include "bridge/edge_node/reporter.h"
+#include "bridge/edge_node/sent_reports.h"
 #include "bridge/edge_node/settings.h"
 #include "bridge/queue/handover.h"
+#include "bridge/queue/lookahead.h"
 #include "bridge/queue/replication.h"
 #include "bridge/queue/sending_node.h"
+#include "bridge/sql/record.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
@@ -51,6 +56,8 @@ struct edge_session {
     struct edge_server           *server;
     struct host_state             host;
     struct publisher              publisher;
+    struct lookahead              live; /* over the reports of the publisher's generation */
+    struct sent_reports           sent; /* only with a primary host */
     char                          error[EDGE_ERROR_SIZE];
 };
 
@@ -89,6 +96,7 @@ static void end_session(struct edge_session *s)
     s->server = NULL;
     s->host = (struct host_state){ 0 };
     publisher_fini(&s->publisher);
+    sent_reports_fini(&s->sent);
     enter_state(s, SESSION_STANDBY);
 }
 
@@ -122,12 +130,14 @@ static bool begin_session(struct edge_session *s, bool is_takeover)
            is_stored(s, tables_put_wait(tables, TABLES_FEATURES, BD_SEQ_ROW, (struct view){ (char *)&bd_seq, 1 }));
 }
 
-static bool send_first_births(struct edge_session *s)
+/* Sends births with the devices' current values. All reports so far become history. */
+static bool begin_generation(struct edge_session *s)
 {
     struct buffer reports = { 0 };
     struct report report;
     bool          ok;
 
+    lookahead_begin(&s->live, sink_of(VIEW(EDGE_ACTION)));
     s->publisher.generation = random_u64();
     ok = is_stored(s, reporter_begin_generation(s->publisher.generation, &reports));
     for (struct cursor c = cursor_of(buffer_view(&reports)); report_read(read_le_view(&c, 4), &report);)
@@ -137,6 +147,13 @@ static bool send_first_births(struct edge_session *s)
         return false;
     (void)reporter_take_rebirth_request();
     publisher_send_births(&s->publisher);
+    return true;
+}
+
+static bool send_first_births(struct edge_session *s)
+{
+    if (!begin_generation(s))
+        return false;
     enter_state(s, SESSION_BORN);
     log_info(NULL, "sparkplug_node_born bd_seq=%u", s->publisher.bd_seq);
     return flush_messages(s);
@@ -183,15 +200,19 @@ static bool serve_session(struct edge_session *s)
         !s->host.is_online) { /* [tck-id-message-flow-edge-node-birth-publish-phid-wait] */
         if (has_to_leave_server(s)) {
             s->attempt++;
+            sent_reports_requeue(&s->sent);
             end_session(s);
         }
         return true;
     }
     if (s->state == SESSION_WAITING)
         return !is_subscribed || s->host.is_unready || send_first_births(s);
-    /* Before the next data [tck-id-operational-behavior-data-commands-rebirth-action-1]. A host with a new timestamp has a new
-     * connection, and may have missed the births. */
-    if (reporter_take_rebirth_request() || s->host.timestamp != host_since)
+    if (s->host.timestamp != host_since) { /* it has a new connection, and may have missed births and data */
+        sent_reports_requeue(&s->sent);
+        return begin_generation(s) && flush_messages(s);
+    }
+    sent_reports_forget_before(&s->sent, s->host.served_ms);
+    if (reporter_take_rebirth_request()) /* before the next data [tck-id-operational-behavior-data-commands-rebirth-action-1] */
         publisher_send_births(&s->publisher); /* [tck-id-operational-behavior-data-commands-rebirth-action-2] */
     if (clock_monotonic_ms() >= s->review_ms) {
         s->review_ms = clock_monotonic_ms() + REVIEW_MS;
@@ -230,11 +251,52 @@ static void hold_batch(const struct edge_session *s, struct batch *d)
     sink_note_target(VIEW(EDGE_ACTION), true); /* another node would do no better */
 }
 
+struct live_reading {
+    struct publisher *publisher;
+    struct eval      *eval;
+};
+
+static void send_if_live(void *reading, struct view record)
+{
+    const struct live_reading *r = reading;
+    struct view                key;
+    struct value               selected;
+    struct report              report;
+
+    if (record_get(r->eval, record, &key, &selected) && selected.type == VALUE_STRING &&
+        report_read(selected.string, &report) && report.generation == r->publisher->generation)
+        publisher_send_report(r->publisher, &report);
+    (void)eval_recover(r->eval);
+}
+
+/* Sends the batch's reports, and the live ones that wait behind a backlog. True: there was history. */
+static bool send_reports(struct edge_session *s, struct batch *d)
+{
+    bool is_followed = lookahead_follows(&s->live, d->items[0].node), has_history = false, has_overtaken = false;
+
+    for (struct delivery_item *item = d->items; item < d->items + d->count; item++) {
+        struct report report;
+
+        if (item->selected.type != VALUE_STRING || !report_read(item->selected.string, &report)) {
+            delivery_judge(d, item, DELIVERY_REFUSED, "it is no report of a device");
+            continue;
+        }
+        has_history |= report.generation != s->publisher.generation;
+        if (report.generation == s->publisher.generation && is_followed && !lookahead_take(&s->live, item->n))
+            has_overtaken = true;
+        else
+            publisher_send_report(&s->publisher, &report);
+    }
+    if (is_followed && (has_history || has_overtaken))
+        lookahead_read(&s->live, send_if_live, &(struct live_reading){ &s->publisher, d->eval });
+    return has_history;
+}
+
 static bool send_batch(void *link, struct batch *d)
 {
     struct edge_session *s = link;
     uint64_t             deadline_ms = clock_monotonic_ms() + SLOW_HOST_MS;
-    bool                 has_history = false, ok;
+    bool                 has_history, ok;
 
     d->reconnect = d->may_defer_commit = true;
     while ((ok = check_session(s, d->error, sizeof(d->error))) && s->host.is_unready &&
@@ -246,22 +308,16 @@ static bool send_batch(void *link, struct batch *d)
         hold_batch(s, d);
         return true;
     }
-    for (struct delivery_item *item = d->items; item < d->items + d->count; item++) {
-        struct report report;
-
-        if (item->selected.type != VALUE_STRING || !report_read(item->selected.string, &report)) {
-            delivery_judge(d, item, DELIVERY_REFUSED, "it is no report of a device");
-            continue;
-        }
-        has_history |= report.generation != s->publisher.generation;
-        publisher_send_report(&s->publisher, &report);
-    }
+    has_history = send_reports(s, d);
     if (!flush_messages(s)) {
         (void)snprintf(d->error, sizeof(d->error), "%s", s->error);
         return false;
     }
-    for (size_t i = 0; i < d->count; i++)
-        d->items[i].outcome = d->items[i].why ? DELIVERY_REFUSED : DELIVERY_DONE;
+    for (struct delivery_item *item = d->items; item < d->items + d->count; item++) {
+        item->outcome = item->why ? DELIVERY_REFUSED : DELIVERY_DONE;
+        if (!item->why && *s->settings->primary_host)
+            sent_reports_add(&s->sent, item->selected.string, clock_monotonic_ms());
+    }
     if (has_history) {
         (void)!server_wait_any(NULL, 0, clock_monotonic_ms() + HISTORY_BATCH_MS);
         s->review_ms = clock_monotonic_ms() + REVIEW_MS;

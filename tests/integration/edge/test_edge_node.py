@@ -1,17 +1,15 @@
 """Devices as a Sparkplug B edge node. The host is written with Eclipse Tahu's sparkplug-payload, and checks every message."""
 import contextlib
+import itertools
 import json
-import queue
-import signal
-import subprocess
-import threading
 import time
-from pathlib import Path
 
 import pytest
 
+from support.mqtt.mqtt_raw import disconnect
+from support.mqtt.sparkplug import Host
 from support.nodes.api import Api
-from support.nodes.broker import Broker, _die_with_parent
+from support.nodes.broker import Broker, certificates
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import run
 from support.nodes.devices import USERS, Watcher, login
@@ -24,7 +22,6 @@ from support.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("edge_node")]
 
-HOST = Path(__file__).resolve().parents[2] / "support/js/sparkplug_host.js"
 DCMD, ANSWERS = "spBv1.0/plant/DCMD/line1/press", "plant/press/cmd_resp"
 GOOD, BAD, STALE = 192, 0, 500
 SPEED = "tags.speed { address = 0, type = i16, unit = rpm, writable = true, min = -100, max = 3000 }"
@@ -43,49 +40,6 @@ def connector(upstream, settings=""):
     return f'connectors.mqtt.hq {{ server = "127.0.0.1:{upstream.port}"\n{settings} }}\n'
 
 
-class Host:
-    def __init__(self, port, *credentials):
-        self._process = subprocess.Popen(["node", HOST, str(port), *credentials], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                                         text=True, preexec_fn=_die_with_parent)
-        self._lines, self.seen = queue.SimpleQueue(), []
-        threading.Thread(target=lambda: [self._lines.put(line) for line in self._process.stdout], daemon=True).start()
-
-    def __enter__(self):
-        assert self._lines.get(timeout=60) == "{}\n"
-        return self
-
-    def __exit__(self, *_):
-        self._process.kill()
-        self._process.wait()
-
-    def send(self, **message):
-        print(json.dumps(message), file=self._process.stdin, flush=True)
-
-    def go_on(self):
-        self._process.send_signal(signal.SIGCONT)
-
-    def ask_for_rebirth(self):
-        self.send(topic="spBv1.0/plant/NCMD/line1", metrics=[{"name": "Node Control/Rebirth", "type": "Boolean", "value": True}])
-
-    def next(self):
-        message = json.loads(self._lines.get(timeout=60))
-        self.seen.append(message)
-        assert not message["faults"], self.seen[-5:]
-        return message
-
-    def until(self, verb, device=None, **values):
-        """The metrics, by name, of the next such message that has these values."""
-        while True:
-            message = self.next()
-            metrics = {m["name"]: m for m in message["metrics"]}
-            if (message["verb"] in verb.split() and device in (None, message.get("device"))
-                    and values.items() <= {name: m["value"] for name, m in metrics.items()}.items()):
-                return metrics
-
-    def history(self, tag="speed"):
-        return [m["value"] for message in self.seen for m in message["metrics"] if m["historical"] and m["name"] == tag]
-
-
 def change_speed(port, watcher, *values, name="press"):
     """Returns when the broker has read each."""
     for value in values:
@@ -95,6 +49,12 @@ def change_speed(port, watcher, *values, name="press"):
 
 def queued(api):
     return api.get("/actions/sparkplug:edge_node/metrics").json["metrics"]["queuing"]
+
+
+def unsent(api):
+    """Also those on their way into the queue."""
+    metrics = api.get("/actions/sparkplug:edge_node/metrics").json["metrics"]
+    return metrics["matched"] - metrics["success"]
 
 
 @pytest.fixture
@@ -132,7 +92,7 @@ def test_births_data_rebirth_and_deaths():
             broker.change("tags.plain.address", "tags.renamed.address")
             while "renamed" not in (changed := host.until("DBIRTH", "press")):
                 pass
-            assert "plain" not in changed and changed["speed"]["alias"] == birth["speed"]["alias"]
+            assert "plain" not in changed
         host.until("DDEATH", "press")
         with server(port, registers):
             host.until("DBIRTH DDATA", "press", speed=-7)
@@ -168,13 +128,15 @@ def test_readings_of_an_outage_are_history_also_after_a_crash(port):
             host.seen.clear()
             host.send(online=True, timestamp=6)
             host.until("DDATA", speed=3)
+            assert host.seen[1]["metrics"][0]["timestamp"] >= host.seen[0]["metrics"][0]["timestamp"]    # not that of the reading
             assert [(m["verb"], m["metrics"][0]["value"]) for m in host.seen[:2]] == [("NBIRTH", 1), ("DBIRTH", 3)]
-            assert host.history() == [1, 2, 3]
+            assert host.history() in ([1, 2, 3], [8, 1, 2, 3], [7, 8, 1, 2, 3])    # with what may have followed its last sign of life
             eventually(lambda: queued(api) == 0)    # a gateway removes sent readings later, and holds new ones back
             host.send(online=False, timestamp=6)
             host.until("NDEATH", bdSeq=1)
+        resent = unsent(api)
         change_speed(port, watcher, 4, 5)
-        eventually(lambda: queued(api) >= 2)
+        eventually(lambda: queued(api) >= resent + 2)
         broker.kill9()
         broker.write_conf(broker.conf_file.read_text().replace(f'127.0.0.1:{port}"', f'127.0.0.1:{free_port()}"'))
         with Host(broker.start().port()) as host:    # the history of a device that is offline now
@@ -214,26 +176,108 @@ def test_the_state_may_come_from_a_client_that_has_left(port):
 
 
 @pytest.mark.parametrize("is_clustered", [False, True])
-def test_history_waits_for_a_slow_primary_host(is_clustered):
-    names, values = [f"d{i}" for i in range(30)], range(1, 41)
+def test_history_waits_for_a_slow_primary_host_and_live_values_pass_it(is_clustered):
+    names, values, live = [f"d{i}" for i in range(30)], range(1, 41), 0x4120
     with contextlib.ExitStack() as stack:
         port = stack.enter_context(tcp_server([0] + [0x6161] * 124))
         text = ("mqtt.max_mqueue_len = 300\nlisteners.tcp.default.tcp_options { sndbuf = 4KB, send_timeout = 5m }\n" + edge_node("primary_host = scada") +
                 "".join(device(port, "tags.speed.address = 0, tags.text { address = 0, type = string, length = 240 }", name) for name in names))
         nodes = list(stack.enter_context(Cluster(3, text, timeout_scale=1))) if is_clustered else [stack.enter_context(Broker(text))]
         watcher = Watcher(mqtt(nodes[0].port(), "reader", "plant/+/speed"))
-        for value in values:
-            mbpoll(port, 0, write=[0x4120 + value])
+
+        def change_all(speed):
+            mbpoll(port, 0, write=[speed])
             for name in names:
-                watcher.until(f"plant/{name}/speed", value=0x4120 + value)
+                watcher.until(f"plant/{name}/speed", value=speed)
+
+        for value in values:
+            change_all(0x4120 + value)
         api = Api(nodes[0]).login()
         elsewhere = min(nodes, key=lambda node: "the primary host scada is not online" in node.log_text())
         with Host(elsewhere.port()) as host:
             host.send(online=True, timestamp=1, stops=True)
             eventually(lambda: "the primary host scada takes no messages" in api.get("/actions/sparkplug:edge_node").text)
+            backlog = queued(api)
+            change_all(live)
+            eventually(lambda: queued(api) >= backlog + len(names))
             host.go_on()
             while sum(value > 0x4120 for value in host.history() if value) < len(names) * len(values):
                 host.next()    # which checks seq
+
+            def speeds():
+                return [(message["device"], m["value"]) for message in host.seen for m in message["metrics"] if m["name"] == "speed"]
+
+            assert live not in host.history() and any(speed == live for _, speed in speeds())
+            while set(dict(speeds()).values()) != {live}:    # for a host that ignores is_historical
+                host.next()
+
+
+def silent_host(port, timestamp):
+    """The primary host's connection, which reads nothing."""
+    state = "spBv1.0/STATE/scada"
+    client = mqtt(port, "scada", keepalive=0,
+                  will={"topic": state, "payload": b'{"online":false,"timestamp":%d}' % timestamp, "qos": 1, "retain": True})
+    client.publish(state, b'{"online":true,"timestamp":%d}' % timestamp, 1, retain=True)
+    return client
+
+
+@pytest.mark.parametrize("has_connector, has_will", [(False, True), (False, False), (True, True)])
+def test_what_followed_a_dead_hosts_last_sign_of_life_is_sent_again(port, has_connector, has_will):
+    with contextlib.ExitStack() as stack:
+        upstream = stack.enter_context(Upstream()) if has_connector else None
+        own = connector(upstream, "keepalive = 1h") + edge_node("primary_host = scada, connector = hq") if upstream else edge_node("primary_host = scada")
+        broker = stack.enter_context(Broker(own + device(port, SPEED + ", timeout = 1h")))
+        server_port = upstream.port if upstream else broker.port()
+        observer = stack.enter_context(Host(server_port))
+
+        def send_live(*speeds):
+            for speed in speeds:
+                mbpoll(port, 0, write=[speed])
+                observer.until("DDATA", speed=speed)
+
+        with silent_host(server_port, 1) as first:
+            observer.until("DBIRTH")
+            send_live(8, 9)    # 8 is noted as sent before 9 is sent
+            broker.advance_clock(125 if upstream else 5)    # another broker shows no sign of life, so two minutes stand for it
+            first.publish("alive", b"", 1)
+            send_live(1, 2, 3)
+            observer.seen.clear()
+            if not has_will:
+                first.send_bytes(disconnect())
+        with silent_host(server_port, 2):
+            observer.until("NBIRTH")
+            while observer.history()[-1:] != [3]:
+                observer.next()
+            assert observer.history() in ([1, 2, 3], [9, 1, 2, 3])
+
+
+def test_a_slow_host_loses_nothing_to_the_count_limit_of_qos_0():
+    count, topics = 4000, ("plant/line1/press", "spBv1.0/plant/DDATA/line1/press")
+    with (Broker("mqtt.max_mqueue_len = auto\nlisteners.tcp.default.tcp_options { sndbuf = 4KB, send_timeout = 5m }") as broker,
+          mqtt(broker.port(), "viewer", topics[0]) as viewer, mqtt(broker.port(), "host", topics[1]) as host, mqtt(broker.port(), "node") as node):
+        for n in range(count):
+            for topic in topics:
+                node.publish(topic, b"%01000d" % n)
+        node.publish("barrier", b"", 1)
+        broker.barrier()
+        assert [int(host.message().payload) for _ in range(count)] == list(range(count))
+        assert len(list(itertools.takewhile(lambda n: n < count - 1, (int(viewer.message().payload) for _ in range(count))))) < count - 1
+
+
+def test_each_birth_of_a_device_has_new_aliases_that_take_commands(port):
+    with (Broker(USERS + edge_node("primary_host = scada") + device(port, SPEED + ", writers = [scada], tags.t0.address = 1")) as broker,
+          Host(broker.port(), "scada", "pw") as host):
+        host.send(online=True, timestamp=1)
+        first = host.until("DBIRTH")["speed"]["alias"]
+        for n in range(1, 19):    # the host checks the aliases
+            broker.change(f"tags.t{n - 1}.", f"tags.t{n}.")
+            while f"t{n}" not in (birth := host.until("DBIRTH")):
+                pass
+        verbs = [message["verb"] for message in host.seen]
+        assert verbs.count("NBIRTH") == 1 + (verbs.count("DBIRTH") - 1) // 16 > 1
+        for speed, alias in ((20, first), (21, birth["speed"]["alias"])):
+            host.send(topic=DCMD, metrics=[{"alias": alias, "type": "Int16", "value": speed}])
+            host.until("DBIRTH DDATA", speed=speed)
 
 
 def test_a_full_queue_drops_the_oldest_readings(port):
@@ -420,7 +464,19 @@ def test_types_of_an_opc_ua_server():
             assert (plc.get("Line.level"), plc.get("Line.count")) == (-5, 1)
 
 
+LINK = """federation.links.cloud { server = "127.0.0.1:1", up = [{ topic = "spBv1.0/plant/#" }], down = [{ topic = "spBv1.0/STATE/scada" }]
+    ssl { enable = true, verify = verify_peer, cacertfile = CA, certfile = CERTIFICATE, keyfile = KEY } }"""
+
+
+def check(folder, text):
+    certs = certificates()
+    (folder / "f").write_text(text.replace("= CA,", f'= "{certs.ca}",').replace("CERTIFICATE", f'"{certs.client_cert}"').replace("KEY", f'"{certs.client_key}"'))
+    return run("check", "-c", "f", cwd=folder)
+
+
 @pytest.mark.parametrize("text, error", [
+    (edge_node() + LINK, "the federation link cloud carries its topics"),
+    (edge_node("primary_host = scada") + LINK, "set connector to an MQTT connector"),
     ("sparkplug.edge_node.group = plant", 'node must be a Sparkplug ID: 1 to 256 bytes of text without /, + or #; got ""'),
     (edge_node('group = "a/b"'), "group must be a Sparkplug ID"),
     (edge_node('primary_host = "#"'), "primary_host must be a Sparkplug ID"),
@@ -431,6 +487,12 @@ def test_types_of_an_opc_ua_server():
     ("sparkplug.edge_node = true", "sparkplug.edge_node"),
 ])
 def test_check_names_wrong_settings(tmp_path, text, error):
-    (tmp_path / "f").write_text(text)
-    checked = run("check", "-c", "f", cwd=tmp_path)
+    checked = check(tmp_path, text)
     assert checked.returncode != 0 and error in checked.stdout + checked.stderr
+
+
+@pytest.mark.parametrize("text", [edge_node("primary_host = local"), edge_node("group = other"),
+                                  edge_node("connector = hq") + 'connectors.mqtt.hq.server = "127.0.0.1:1"\n'])
+def test_check_accepts_a_link_that_no_host_depends_on(tmp_path, text):
+    checked = check(tmp_path, text + LINK)
+    assert checked.returncode == 0, checked.stdout + checked.stderr

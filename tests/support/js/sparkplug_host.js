@@ -10,6 +10,7 @@ const codec = require('sparkplug-payload').get('spBv1.0')
 const [port, username, password] = process.argv.slice(2)
 const client = mqtt.connect(`mqtt://127.0.0.1:${port}`, { username, password, protocolVersion: 5, reconnectPeriod: 100 })
 const devices = new Map()    // those that are born: their metrics by alias
+const usedAliases = new Set()    // Tahu's Java host keeps them until the next NBIRTH, and rejects a DBIRTH that has one again
 let bdSeq = null             // null: the edge node is dead
 let deadBdSeq = null
 let seq
@@ -33,6 +34,7 @@ function followNode(verb, payload, expect) {
     expect(bdSeq !== deadBdSeq, 'a new session has a new bdSeq')
     seq = 0
     devices.clear()
+    usedAliases.clear()
   } else {
     expect(payload.seq === undefined && payload.metrics.length === 1, 'NDEATH has only bdSeq')
     if (bdSeq === plain(own.bdSeq.value)) [deadBdSeq, bdSeq] = [bdSeq, null]
@@ -46,9 +48,10 @@ function followDevice(verb, device, metrics, expect) {
   expect(live.every((time, i) => i === 0 || live[i - 1] <= time), 'metrics are in the order of time')
   if (verb === 'DBIRTH') {
     devices.set(device, new Map(metrics.map((metric) => [plain(metric.alias), metric])))
-    const aliases = [...devices.values()].flatMap((known) => [...known.keys()])
-
-    expect(new Set(aliases).size === aliases.length && devices.get(device).size === metrics.length, 'aliases are unique')
+    for (const alias of metrics.map((metric) => plain(metric.alias))) {
+      expect(Number.isSafeInteger(alias) && !usedAliases.has(alias), 'aliases are unique since the NBIRTH')
+      usedAliases.add(alias)
+    }
     return
   }
   expect(devices.has(device), 'the device is born')
