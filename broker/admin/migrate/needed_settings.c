@@ -12,28 +12,33 @@
 
 #define text_of(n, fmt, ...) arena_printf((n)->arena, fmt "%c", __VA_ARGS__, '\0').p
 
+static bool is_named(const struct needed_settings *n, const char *name)
+{
+    return !n->open || strstr(text_of(n, ",%s,", n->open), text_of(n, ",%s,", name));
+}
+
 static struct needed_setting *offer(struct needed_settings *n, enum obstacle obstacle, const char *key,
                                     const char *value, const char *reason, const char *opens)
 {
     const char *name = obstacle_name(obstacle);
-    bool        is_named = !n->open || strstr(text_of(n, ",%s,", n->open), text_of(n, ",%s,", name));
 
     n->count = min_size(n->count + 1, NEEDED_SETTINGS_MAX); /* the next run finds what did not fit */
-    n->items[n->count - 1] = (struct needed_setting){ key, value, reason, opens, name, .is_left_closed = !is_named };
+    n->items[n->count - 1] = (struct needed_setting){ key, value, reason, opens, name, .is_left_closed = !is_named(n, name) };
     return &n->items[n->count - 1];
 }
 
 /* ---- EMQX ---- */
 
-/* A move from a running EMQX compares the listeners one by one, so its report names each. */
-static void find_logins(struct needed_settings *n, const struct conf *conf)
+/* A move from a running EMQX compares the listeners one by one, so its report names each. True: the chosen setting also
+ * opens what no rule covers. */
+static bool find_logins(struct needed_settings *n, const struct conf *conf)
 {
     char key[400];
 
     if (n->open && obstacles_lacks_logins(conf) && obstacle_is_present(OBSTACLE_ANONYMOUS, conf, n->source)) {
         offer(n, OBSTACLE_ANONYMOUS, "edge.allow_anonymous", "true", "EMQX asks for no login without an authenticator",
               "all listeners, and all topics that no rule denies, to anybody, until you add an authenticator");
-        return;
+        return is_named(n, obstacle_name(OBSTACLE_ANONYMOUS));
     }
     for (const struct conf_listener *l = conf->listeners; l < conf->listeners + conf->listeners_count; l++) {
         bool lacks_login = l->enable && l->enable_authn != CONF_AUTHN_OFF && !obstacles_has_login(conf, l);
@@ -46,20 +51,24 @@ static void find_logins(struct needed_settings *n, const struct conf *conf)
                   text_of(n, "this listener to anybody %s, also if you add an authenticator",
                           by_certificate ? "with a certificate from its CA" : "who reaches it"));
     }
+    return false;
 }
 
 static void find_for_emqx(struct needed_settings *n, const struct conf *conf)
 {
+    bool is_api_local = n->open ? obstacles_has_local_dashboard(conf) : obstacles_hides_dashboard(conf);
+
     if (conf_key_is_set(conf, "profile"))
         return;
-    find_logins(n, conf);
-    if (!conf_key_is_set(conf, "authorization.no_match"))
+    if ((!find_logins(n, conf) || is_named(n, obstacle_name(OBSTACLE_TOPICS))) &&
+        !conf_key_is_set(conf, "authorization.no_match"))
         offer(n, OBSTACLE_TOPICS, "authorization.no_match", "allow", "EMQX allows what no rule covers",
               "all topics that no rule denies to every client that is let in");
-    if (obstacles_hides_dashboard(conf))
+    if (is_api_local)
         offer(n, OBSTACLE_API, "dashboard.listeners.http.bind", "0.0.0.0:18083", "EMQX serves its API on all addresses",
-              "the dashboard and the REST API to other containers, and wherever you publish port 18083");
-    if (obstacle_is_present(OBSTACLE_API, conf, n->source) && !conf->dashboard.listeners.http.behind_tls)
+              "the dashboard and the REST API to all who reach port 18083");
+    if ((is_api_local || obstacle_is_present(OBSTACLE_API, conf, n->source)) &&
+        !conf->dashboard.listeners.http.behind_tls)
         offer(n, OBSTACLE_API, "dashboard.listeners.http.behind_tls", "true", "EMQX serves its API without TLS",
               "passwords and tokens to whoever reads the network. Without a proxy, a caller can also forge "
               "X-Forwarded-For, and so evade the login lock-out");
@@ -130,6 +139,18 @@ static const char *variable_of(const struct needed_settings *n, const struct nee
     return name;
 }
 
+static void print_needless_names(const struct needed_settings *n, struct buffer *out)
+{
+    for (enum obstacle o = 0; o < OBSTACLE_COUNT; o++) {
+        bool is_offered = false;
+
+        for (size_t i = 0; i < n->count; i++)
+            is_offered |= strcmp(n->items[i].obstacle, obstacle_name(o)) == 0;
+        if (is_named(n, obstacle_name(o)) && !is_offered)
+            buffer_printf(out, "  `--open %s` changes nothing: your own settings decide this.\n", obstacle_name(o));
+    }
+}
+
 void needed_settings_print(const struct needed_settings *n, bool as_variables, struct buffer *out,
                            struct buffer *closed)
 {
@@ -148,6 +169,8 @@ void needed_settings_print(const struct needed_settings *n, bool as_variables, s
             buffer_printf(out, "  %s = %s%s%s%s\n", s->key, quote, s->value, quote,
                           as_variables ? "    # no variable can name this; add it to the file" : "");
     }
+    if (closed)
+        print_needless_names(n, closed);
 }
 
 /* A variable may override the file, and some files, such as those in JSON, take no further lines. */

@@ -162,10 +162,15 @@ static bool has_only_http_dashboard(const struct conf *conf)
            !admin_listener_is_on(d->https.enable, &d->https.bind);
 }
 
+bool obstacles_has_local_dashboard(const struct conf *conf)
+{
+    return conf->profile == CONF_PROFILE_SECURE && has_only_http_dashboard(conf) &&
+           !conf_key_is_set(conf, "dashboard.listeners.http.bind");
+}
+
 bool obstacles_hides_dashboard(const struct conf *conf)
 {
-    return obstacles_runs_in_image() && conf->profile == CONF_PROFILE_SECURE && has_only_http_dashboard(conf) &&
-           !conf_key_is_set(conf, "dashboard.listeners.http.bind");
+    return obstacles_runs_in_image() && obstacles_has_local_dashboard(conf);
 }
 
 /* ---- gateways ---- */
@@ -187,11 +192,21 @@ static bool needs_written_allow_anonymous(const struct conf *conf)
     return false;
 }
 
+/* It may be a misspelt allow_anonymous = false. */
+static bool has_unknown_key_in_auth(const struct conf *conf)
+{
+    for (size_t i = 0; i < conf->edge.unknown_guards_count; i++) {
+        if (view_starts_with(view_of(conf->edge.unknown_guards[i].key), VIEW("auth.")))
+            return true;
+    }
+    return false;
+}
+
 static bool is_present_for_nanomq(enum obstacle obstacle, const struct conf *conf, const struct nanomq *nanomq)
 {
     if (obstacle == OBSTACLE_ANONYMOUS)
         return (obstacles_is_local_for_lack_of_file(conf) && conf->authentication_count == 0) ||
-               needs_written_allow_anonymous(conf);
+               (needs_written_allow_anonymous(conf) && !has_unknown_key_in_auth(conf));
     if (obstacle == OBSTACLE_API)
         return obstacles_runs_in_image() && !nanomq_file(nanomq) && conf->edge.rest.enable &&
                strcmp(conf->edge.rest.bind.host, "127.0.0.1") == 0;

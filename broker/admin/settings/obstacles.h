@@ -46,7 +46,9 @@ bool obstacles_lacks_logins(const struct conf *conf);
 bool obstacles_admits_nobody(const struct conf *conf);
 /* Whether clients of other hosts need access rules, and no rule allows them anything. */
 bool obstacles_lacks_rules(const struct conf *conf);
-/* Whether the dashboard has its default address in a container, where no published port reaches it. */
+/* Whether the dashboard has its default address, on loopback. */
+bool obstacles_has_local_dashboard(const struct conf *conf);
+/* The same in a container, where no published port reaches it. */
 bool obstacles_hides_dashboard(const struct conf *conf);
 /* Whether a gateway listens on loopback because it has no file, and nothing else names an address. */
 bool obstacles_is_local_for_lack_of_file(const struct conf *conf);

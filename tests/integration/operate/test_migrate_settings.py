@@ -200,6 +200,25 @@ def test_nothing_is_opened_without_being_named(folder_of):
     assert re.findall(r"^  (\S+) = ", b.conf_file.read_text(), re.M) == ["dashboard.listeners.http.behind_tls"]
 
 
+def test_the_report_says_what_each_name_has_opened(folder_of):
+    b = folder_of()
+    said = migrate(b, "--open", "anonymous,api,certificates").stdout
+    assert "`--open topics`" not in said and "`--open certificates` changes nothing" in said
+    assert re.findall(r"^  (\S+) = ", b.conf_file.read_text(), re.M) == [
+        "edge.allow_anonymous", "dashboard.listeners.http.bind", "dashboard.listeners.http.behind_tls"]
+
+
+def test_a_misspelt_guard_gets_no_offer_of_anonymous_clients():
+    b = Gateway('listeners.tcp.bind = "0.0.0.0:1883"\nauth { alow_anonymous = false, password { plc = pw } }\n')
+    try:
+        command = named_command(check(b))
+        assert command[-2:] == ["--open", "unknown-keys"]
+        program(b, *command)
+        assert "allow_anonymous = true" not in b.conf_file.read_text() and not check(b).splitlines()[-1].startswith("0 errors")
+    finally:
+        shutil.rmtree(b.folder)
+
+
 def test_a_file_in_which_the_lines_have_no_effect_stays_as_it_was(folder_of):
     text = "dashboard.listeners.http.bind = 18083"
     b = folder_of(text, env={"EMQX_DASHBOARD__LISTENERS__HTTP__BEHIND_TLS": "false"})
