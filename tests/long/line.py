@@ -7,6 +7,9 @@ through every node and the cloud, and are sent again through the others. The run
 - an acknowledged part does not reach the cloud with its values, or two copies have different IDs;
 - the cloud's "complete until" passes a part that has not arrived;
 - the line stands still although two nodes run.
+
+With --impatient, Snap7 is a third PLC. All give up a part after 2 s and reset their counters, and pymodbus sometimes answers "busy".
+Each part must then have a record with its own values, or a marked one, or be reported by the next record.
 """
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from support.devices.station import ModbusStation, OpcUaStation, PartStation, torque_of
+from support.devices.station import FIRST_SERIAL, ModbusStation, OpcUaStation, PartStation, S7Station, torque_of
 from support.faults.partition import SplittableCluster
 from support.mqtt.mqtt_raw import Client, Closed, Silence
 from support.nodes.broker import BrokerFailed
@@ -35,6 +38,7 @@ from support.nodes.ctl import ask
 from support.nodes.devices import command
 from support.nodes.edge import mqtt
 from support.nodes.fleet import Fleet, GatewayNode, join, passwords
+from support.servers.modbus import Relay
 from support.waiting import eventually
 
 KINDS = ("kill", "partition", "stop", "freeze")
@@ -90,6 +94,7 @@ class Ledger:
     def __init__(self, fleet: Fleet, plcs: dict[str, PartStation]) -> None:
         self.fleet, self.plcs = fleet, plcs
         self.records: dict[str, dict[int, list[dict[str, Any]]]] = {name: defaultdict(list) for name in plcs}
+        self.arrivals: dict[str, list[dict[str, Any]]] = {name: [] for name in plcs}
         self.results: dict[int, set[str]] = defaultdict(set)
         self.complete_until_ms = 0
         self._counts: list[tuple[float, dict[str, int]]] = []    # of acknowledged parts, and when they were taken
@@ -108,6 +113,7 @@ class Ledger:
                 self.results[int(payload["id"])].add(payload["result"])
             else:
                 self.records[m.topic.split("/")[2]][payload["values"]["serial"]].append(payload)
+                self.arrivals[m.topic.split("/")[2]].append(payload)
 
     def update(self) -> None:
         counts = self.counts()
@@ -142,6 +148,23 @@ class Ledger:
                 assert len({copy["id"] for copy in copies}) == 1, copies
                 assert all((copy["values"]["torque"], copy["quality"]) == (torque_of(serial), "good") for copy in copies), copies
             assert len({copies[0]["id"] for copies in self.records[name].values()}) == len(self.records[name]), f"parts of {name} share an ID"
+
+    def check_impatient_parts(self) -> None:
+        for name, plc in self.plcs.items():
+            records = sorted(self.arrivals[name], key=lambda record: record["ts"])
+            good = [(r["id"], r["values"]["serial"], r["values"]["torque"]) for r in records if r["quality"] == "good"]
+            assert [row for row in good if row[1] not in plc.made() or row[2] != torque_of(row[1])] == [], name
+            assert len(set(good)) == len({row[0] for row in good}) == len({row[1] for row in good}), f"{name}: IDs and parts do not match"
+            last, missed, has_gap = FIRST_SERIAL - 1, 0, False
+            for record in records:
+                serial = record["values"]["serial"]    # 0 after a reset, and None if it is bad
+                missed, has_gap = missed + record.get("missed", 0) + (serial is None), has_gap or "gap" in record
+                if serial and serial > last:
+                    assert has_gap or missed >= serial - last - 1, f"{name}: nothing reports the parts between {last} and {record}"
+                    last, missed, has_gap = serial, 0, False
+            assert last == plc.made()[-1], name
+            marks = Counter(mark for r in records for mark in (r["quality"], *r.keys() & {"gap"}, *["missed"] * r.get("missed", 0)))
+            print(f"{name}: {len(plc.made())} parts, {len(plc.given_up)} given up; records {dict(marks)}")
 
     def check_commands(self, commands: Commands) -> None:
         writes = Counter((name, value) for name, plc in self.plcs.items() for value in plc.writes())
@@ -202,11 +225,23 @@ def inflict_faults(count: int, seed: int, plant: SplittableCluster, ledger: Ledg
         print(f"{kind}: the PLC waited {statistics.median(pauses):.1f} s at the median, and at most {max(pauses):.1f} s")
 
 
-def run(faults: int, seed: int) -> None:
+def answer_busy(relay: Relay, seed: int) -> None:
+    """To 3 % of the reads that are no polls, which read all six registers. A value whose poll was bad is not read again."""
+    dice = random.Random(seed)
+    relay.refuses = lambda request: 6 * (request.function == 3 and request.count < 6 and dice.random() < 0.03)
+
+
+def run(faults: int, seed: int, impatient: bool = False) -> None:
     with ExitStack() as stack:
         plcs: dict[str, PartStation] = {"press": stack.enter_context(ModbusStation()), "lathe": stack.enter_context(OpcUaStation())}
+        ports = {}
+        if impatient:
+            plcs["saw"] = stack.enter_context(S7Station())
+            relay = stack.enter_context(Relay(plcs["press"].port))
+            answer_busy(relay, seed)
+            ports["press"] = relay.port
         fleet = stack.enter_context(Fleet('federation.accept.down = ["plant/${site}/+/cmd"]\nmqtt.max_mqueue_len = 100000\n'))
-        conf = "".join(plc.device(name, f"{SITE}/{name}", 'writers = [scada, "link:cloud"]') for name, plc in plcs.items())
+        conf = "".join(plc.device(name, f"{SITE}/{name}", 'writers = [scada, "link:cloud"]', ports.get(name)) for name, plc in plcs.items())
         conf += passwords(scada="pw") + fleet.own_link("basel", "2s") + f'federation.links.cloud.down = [{{ topic = "{SITE}/+/cmd" }}]\n'
         plant = stack.enter_context(SplittableCluster(3, conf, make=make_node))
         ledger, commands = Ledger(fleet, plcs), Commands(list(plcs), seed)
@@ -215,15 +250,20 @@ def run(faults: int, seed: int) -> None:
         for plc in plcs.values():
             plc.make(pause_s=PAUSE_S)
         ledger.await_parts()
+        for plc in plcs.values() if impatient else ():
+            plc.gives_up_s, plc.resets_at = 2, 40
         with commands.flowing_through([*plant.nodes, fleet.cloud]):
             inflict_faults(faults, seed, plant, ledger)
         for plc in plcs.values():
+            plc.gives_up_s = float("inf")
+        ledger.await_parts()    # so that a record follows each part that was given up
+        for plc in plcs.values():
             plc.halt()
-        ledger.wait(lambda: all(plc.made() == plc.acknowledged() for plc in plcs.values()) and commands.acknowledged <= set(ledger.results))
+        ledger.wait(lambda: all(not plc.is_waiting() for plc in plcs.values()) and commands.acknowledged <= set(ledger.results))
         ledger.await_complete()
         ledger.wait(lambda: [row["state"] for row in fleet.api.get("/federation/sites/basel/devices").json] == ["online"] * len(plcs))
         print(ledger.summary())
-        ledger.check_parts()
+        (ledger.check_impatient_parts if impatient else ledger.check_parts)()
         ledger.check_commands(commands)
 
 
@@ -231,4 +271,5 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--faults", type=int, default=100)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--impatient", action="store_true")
     run(**vars(parser.parse_args()))

@@ -13,6 +13,7 @@
 | reset | sets `done`, and waits until it is clear | clears it |
 
 A part has a `serial` from 4711 on, and the `torque` of torque_of(). `temperature` is in the record too, and `setpoint` takes commands.
+With a counter, `gives_up_s` limits the wait, and `resets_at` makes the PLC clear that count when its part has ended.
 """
 import json
 import queue
@@ -61,6 +62,9 @@ class PartStation:
         self.trigger, self.acknowledge = HANDSHAKES[handshake]
         self.port = 0
         self.waits_s: list[float] = []    # from each trigger to its acknowledgement
+        self.gives_up_s = self.resets_at = float("inf")
+        self.given_up: list[int] = []
+        self._count = 0
         self._writes: list[Write] = []
         self._made: list[int] = []
         self._limit: float = 0
@@ -105,29 +109,43 @@ class PartStation:
         return list(self._made)
 
     def acknowledged(self) -> list[int]:
-        return self._made[:len(self.waits_s)]
+        return [serial for serial in self.made() if serial not in self.given_up][:len(self.waits_s)]
+
+    def is_waiting(self) -> bool:
+        return len(self.waits_s) + len(self.given_up) < len(self._made)
 
     def writes(self, tag: str = "setpoint") -> list[int]:
         return [write.value for write in list(self._writes) if write.tag == tag]
 
     def _begin_part(self) -> None:
         serial, is_counted = FIRST_SERIAL + len(self._made), self.handshake == "counter"
-        signal = (len(self._made) + 1) % 65536 if is_counted else 1
+        self._count = (self._count + 1) % 65536
+        signal = self._count if is_counted else 1
         self.set(serial=serial % 65536, torque=round(10 * torque_of(serial)))
         self._awaited, self._raised_s = 0 if self.handshake == "reset" else signal, time.time()
         self.set(**{self.trigger: signal})
         self._made.append(serial)
 
     def _end_part(self, write: Write) -> None:
-        is_waiting = len(self.waits_s) < len(self._made)
+        is_waiting = self.is_waiting()
         self._awaited = 0 if is_waiting and self.handshake == "level" else None
         self._due_s = time.monotonic() + self._pause_s
         if is_waiting:
             self.set(**{"level": {"done": 0}, "self": {"done": 0, "done_ack": 0}}.get(self.handshake, {}), serial=0, torque=0)
             self.waits_s.append(write.unix_s - self._raised_s)
+        if self._count >= self.resets_at:
+            self._count = 0
+            self.set(count=0)
+
+    def _give_up(self) -> None:
+        self.set(count_ack=self._count, serial=0, torque=0)
+        self.given_up.append(self._made[-1])
+        self._awaited, self._due_s = None, time.monotonic() + self._pause_s
 
     def _run(self) -> None:
         while self._is_running:
+            if self.is_waiting() and time.time() > self._raised_s + self.gives_up_s:
+                self._give_up()
             may_begin = self._awaited is None and len(self._made) < self._limit
             if may_begin and time.monotonic() >= self._due_s:
                 self._begin_part()
