@@ -137,8 +137,13 @@ bool device_is_congested(UNUSED const struct device *d)
 
 void device_online(struct device *d)
 {
+    struct buffer frame = { 0 };
+
     if (d->reported == REPORTED_ONLINE)
         return;
+    wire_end(&frame, wire_begin(&frame, WIRE_ONLINE, d->id));
+    host_send(buffer_view(&frame));
+    buffer_fini(&frame);
     d->reported = REPORTED_ONLINE;
     device_put_item(d, ITEM_ONLINE);
     (void)device_commit(d);

@@ -26,6 +26,15 @@ const char *quality_halt_detail(enum device_mode mode)
     return halts[mode].detail;
 }
 
+bool quality_is_halt_reason(const char *reason)
+{
+    bool found = false;
+
+    for (size_t i = 0; i < ARRAY_LEN(halts); i++)
+        found |= halts[i].reason && strcmp(halts[i].reason, reason) == 0;
+    return found;
+}
+
 static void lower_quality(struct reading *r, enum quality quality, const char *reason)
 {
     r->quality = quality;

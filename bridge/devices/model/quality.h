@@ -27,3 +27,4 @@ void quality_judge(const struct tag *t, enum device_mode mode, const char *first
 /* For a mode with mode_is_halted(): the reason, and a sentence for the operator. */
 const char *quality_halt_reason(enum device_mode mode);
 const char *quality_halt_detail(enum device_mode mode);
+bool        quality_is_halt_reason(const char *reason);

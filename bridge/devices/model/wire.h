@@ -12,6 +12,7 @@
  *   to the broker      ALIVE    once a second
  *                      CYCLE    cycle:8 | items
  *                      ANSWER   id:4 | result:1 | detail | output (JSON; for REQUEST_READ, items)
+ *                      ONLINE   the device answers; for a probe, whose cycles are ignored
  *
  * A device has a new number each time that it is started, so late frames of its predecessor are ignored.
  *
@@ -28,7 +29,7 @@ struct wire_words {
     char reason[WIRE_WORD_MAX + 1], unit[WIRE_WORD_MAX + 1];
 };
 
-enum wire_type { WIRE_START, WIRE_STOP, WIRE_CONFIRM, WIRE_REQUEST, WIRE_LEASE, WIRE_ALIVE, WIRE_CYCLE, WIRE_ANSWER };
+enum wire_type { WIRE_START, WIRE_STOP, WIRE_CONFIRM, WIRE_REQUEST, WIRE_LEASE, WIRE_ALIVE, WIRE_CYCLE, WIRE_ANSWER, WIRE_ONLINE };
 
 /* An item is kind:1 | tag:4 | the rest. */
 enum wire_item {

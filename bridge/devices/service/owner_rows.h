@@ -25,7 +25,7 @@ enum candidate_rank {
     RANK_RECEIVED,   /* they did, so it has the last values */
     RANK_READY,
     RANK_LOST,       /* it has read the device before, and failed at its last attempt */
-    RANK_NEVER_READ, /* it has failed at every attempt */
+    RANK_NEVER_READ, /* it has failed at every attempt; or the owner fails, and no probe has shown that it does better */
     RANK_EXCLUDED,   /* by the key `nodes`; as the owner, it only reports that the device is offline */
 };
 

@@ -167,12 +167,20 @@ static bool is_chosen(const struct live_device *d)
     return candidate && candidate->is_chosen;
 }
 
-static bool has_failing_owner(const struct live_device *d)
+/* A driver ends with the lease. */
+static bool may_probe(void)
+{
+    return has_lease() && !service.is_closing && !is_paused();
+}
+
+static void update_candidacy(struct live_device *d, uint64_t now_ms)
 {
     const struct owner_row *owner = find_owner(d->candidacy.unit);
     const struct owner_row *candidate = owner ? find_candidate(d, owner->session) : NULL;
 
-    return candidate && candidate->number > RANK_READY;
+    candidacy_update(d, candidate, now_ms);
+    if (d->role == ROLE_STANDBY && may_probe() && !is_mine(owner))
+        candidacy_probe(d, candidate, owner ? owner->number : 0, now_ms);
 }
 
 static bool has_successor(const struct live_device *d)
@@ -186,6 +194,7 @@ static bool has_successor(const struct live_device *d)
 
 static void set_role(struct live_device *d, enum device_role role, uint64_t now_ms)
 {
+    candidacy_end_probe(d);
     d->role = role;
     d->role_ms = now_ms;
     self.plan_ms = 0;
@@ -227,6 +236,8 @@ static bool has_finished(const struct live_device *d, uint64_t now_ms)
 
 static void wind_down(struct live_device *d, uint64_t now_ms)
 {
+    if (!may_probe())
+        candidacy_end_probe(d);
     if (service_reads(d) && now_ms >= self.lease_end_ms) {
         log_warn(NULL, "device_lease_ended device=%s", d->settings->name);
         set_role(d, ROLE_STOPPED, now_ms);
@@ -396,7 +407,7 @@ static void plan(uint64_t now_ms)
     if (!own)
         self.lease_end_ms = 0;
     for (size_t i = 0; i < service.count; i++) {
-        candidacy_update(service.devices[i], has_failing_owner(service.devices[i]), now_ms);
+        update_candidacy(service.devices[i], now_ms);
         if (own)
             follow_plan(service.devices[i], now_ms);
     }

@@ -2,7 +2,7 @@
 /*
  * ownership.h - which node of a cluster reads a device. docs/internals/devices.md has the design.
  *
- * Every node has a struct live_device for each device in its settings. Only the owner runs the driver and publishes. A single
+ * Every node has a struct live_device for each device in its settings. Only the owner reads it and publishes. A single
  * broker owns all its devices, with epoch 0 and a lease that never ends.
  *
  *   STANDBY ──claim is committed──► OWNER ──planned move──► LEAVING ──requests are answered──► STOPPED ──all is stored──► STANDBY

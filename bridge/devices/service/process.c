@@ -279,6 +279,14 @@ static bool take_cycle(struct process *p, struct wire_frame *f, struct receipt *
     return true;
 }
 
+static void take_online(const struct wire_frame *f)
+{
+    struct live_device *d = service_find_by_id(f->device);
+
+    if (d)
+        d->candidacy.probe.has_answer = true;
+}
+
 static bool take_frames(struct process *p)
 {
     struct worker    *w = service_worker();
@@ -292,7 +300,9 @@ static bool take_frames(struct process *p)
     service_repeat_unstored();
     hold_open(w);
     while ((st = wire_take(&p->in, &f)) == ST_OK) {
-        if (f.type == WIRE_CYCLE ? !take_cycle(p, &f, r) : f.type == WIRE_ANSWER && !take_answer(p, &f.body))
+        if (f.type == WIRE_ONLINE)
+            take_online(&f);
+        else if (f.type == WIRE_CYCLE ? !take_cycle(p, &f, r) : f.type == WIRE_ANSWER && !take_answer(p, &f.body))
             break;
     }
     h = hold_close(w);
@@ -378,7 +388,7 @@ static int spawn(struct process *p, int fd)
 static void set_devices_offline(const struct process *p, const char *reason, const char *detail)
 {
     for (size_t i = 0; i < service.count; i++) {
-        if (service.devices[i]->process == p && ownership_is_current())
+        if (service.devices[i]->process == p && service_reads(service.devices[i]) && ownership_is_current())
             service_set_offline(service.devices[i], reason, detail);
     }
 }

@@ -17,6 +17,8 @@ from support.nodes.cluster import Cluster, Node
 from support.nodes.cluster_steps import DURABLE, ctl, order
 from support.nodes.devices import USERS, Watcher, command, driver_pids, login
 from support.nodes.edge import NanomqFile
+from support.opcua.cable import Cable
+from support.opcua.plc import Plc, require_driver
 from support.servers.modbus import serial_cable, server
 from support.waiting import eventually
 
@@ -172,51 +174,77 @@ def test_the_driver_of_a_hung_owner_ends_with_the_lease_and_drops_its_queued_wri
         assert not plc.relays[old].writes() and len(plc.readers(1)) == 2
 
 
+def moves(nodes):
+    return sum(node.log_text().count("device_taken_over") for node in nodes)
+
+
 @pytest.mark.slow
 def test_a_device_goes_to_the_node_that_reaches_it_and_rests_when_none_does():
     with line(lambda plc, node: plc.device(node, 1, "timeout = 500ms")) as (plc, cluster):
         first = plc.reader(1)
         reaching = (first + 1) % 3
+        others = [node for node in cluster.nodes if node is not cluster.nodes[reaching]]
         watcher = watch(cluster.nodes[0])
         watcher.until("plant/d1/speed", value=1)
 
         plc.is_cut = lambda node, request: node != reaching
         watcher.until("plant/d1/state", state="offline")
         watcher.until("plant/d1/state", state="online")
-        assert plc.reader(1) == reaching
+        assert owns(cluster.nodes[reaching]) and moves(cluster.nodes) == 2
+        eventually(lambda: not any(map(driver_pids, others)))
 
         plc.is_cut = lambda node, request: True
         watcher.until("plant/d1/state", state="offline")
-        resting = time.monotonic() + 25    # each node tries for 5 s
-        eventually(lambda: time.monotonic() > resting)
-        assert len(plc.readers(1)) <= 6, plc.readers(1)
-        moves = plc.readers(1)
-        eventually(lambda: plc.seen[-1].at > resting + 12)
-        assert plc.readers(1) == moves and moves[-1] in (first, reaching)
+        eventually(lambda: all(map(driver_pids, others)))
+        eventually(lambda: not any(map(driver_pids, others)))    # their probes pause
         plc.is_cut = lambda node, request: False
         watcher.until("plant/d1/state", state="online")
+        assert moves(cluster.nodes) == 2
 
 
-def test_the_alarm_of_an_offline_device_lasts_while_the_next_node_tries():
+def test_an_offline_device_keeps_its_owner_and_its_alarm_until_a_probe_is_answered():
     def alarmed():
-        return [alarm["node"] for alarm in api.get("/alarms").json["data"] if alarm["name"] == "device_offline/d1"]
+        return [(alarm["node"], alarm["activate_at"]) for alarm in api.get("/alarms").json["data"] if alarm["name"] == "device_offline/d1"]
 
     with line(lambda plc, node: plc.device(node, 1, "timeout = 10m")) as (plc, cluster):
-        def fail_first_and_delay_next(node, _):
+        def fail_first_and_delay_others(node, _):
             if node == first:
                 raise ConnectionResetError
             return not answers.wait(120)
 
         first, answers = plc.reader(1), threading.Event()
-        api = Api(cluster.nodes[first]).login()
-        plc.is_cut = fail_first_and_delay_next
+        api, watcher = Api(cluster.nodes[first]).login(), watch(cluster.nodes[first])
+        watcher.until("plant/d1/speed", value=1)
+        plc.is_cut = fail_first_and_delay_others
         try:
             raised = eventually(alarmed)
-            eventually(lambda: any(owns(node) for node in cluster.nodes if node is not cluster.nodes[first]))
-            assert alarmed() == raised
+            eventually(lambda: set(plc.readers(1)) == {0, 1, 2})
+            assert alarmed() == raised and moves(cluster.nodes) == 1
         finally:
             answers.set()
+        watcher.until("plant/d1/state", state="offline")
+        watcher.until("plant/d1/state", state="online")
+        assert not owns(cluster.nodes[first]) and moves(cluster.nodes) == 2
         eventually(lambda: not alarmed())
+
+
+@pytest.mark.slow
+def test_an_outage_for_all_nodes_loses_no_value_that_an_opc_ua_server_has_queued():
+    require_driver()
+    with Plc() as plc, Cable([plc.port]) as cable:
+        plc.add("Line.count", "Int32", 0)
+        device = plc.device("press", "plant/press", {"count": "Line.count"}, "period = 50ms", cable.port)
+        with Cluster(3, USERS + device, timeout_scale=1) as nodes:
+            watcher = watch(nodes[0])
+            watcher.until("plant/press/count", value=0)
+            cable.cut()
+            watcher.until("plant/press/state", state="offline")
+            plc.setAll("Line.count", list(range(1, 21)), 1700000000000)
+            attempts = cable.attempts
+            eventually(lambda: cable.attempts >= attempts + 15)    # five of each node, which takes longer than 5 s
+            cable.restore()
+            readings = [watcher.until("plant/press/count", value=value) for value in range(1, 21)]
+            assert not any("gap" in reading for reading in readings) and moves(nodes) == 1
 
 
 def test_nodes_needs_whole_node_names():
