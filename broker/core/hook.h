@@ -86,6 +86,7 @@ struct publish_request {
     bool                      is_retry;    /* it has been refused for lack of room before (waiting_publish.h) */
     bool                      is_command;  /* set by the interceptor: a device executes it (routing/when_full.h) */
     bool                      is_record;   /* ORIGIN_DEVICE: it is kept and sent again if it is refused */
+    bool                      is_part;     /* a device's record of a part, also from a link; no client can set it */
     bool                      is_unstored; /* it was published, but the disk had no room for it */
     bool                      more_receipts;    /* message_published: other shards than the topic's have its QoS 2 receipt, too */
     uint16_t                  result_shard;     /* ... or just one, for the results of rules: its number plus 1 */

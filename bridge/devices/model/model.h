@@ -23,6 +23,7 @@ struct device_message {
     uint8_t     qos;
     bool        retain;
     bool        is_reading;
+    bool        is_part;     /* the record of a part */
     bool        cannot_wait; /* nobody keeps it if it is refused, so a full receiver drops only its own copy */
 };
 

@@ -232,7 +232,7 @@ static void publish_record(struct record *r)
 {
     const struct device_settings *s = r->device->settings;
     struct buffer                 topic = { 0 }, json = { 0 };
-    struct device_message         m = { .qos = s->qos == 2 ? 2 : 1 };
+    struct device_message         m = { .qos = s->qos == 2 ? 2 : 1, .is_part = true };
 
     buffer_printf(&topic, "%s/records/%s", s->topic, r->settings->name);
     write_payload(r, &json);

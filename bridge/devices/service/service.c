@@ -116,7 +116,8 @@ bool service_publish(const struct device_message *m, struct view props)
                                             .flags = m->retain ? MESSAGE_RETAIN : 0,
                                             .now_ms = w->now_ms },
                                  .origin = ORIGIN_DEVICE,
-                                 .is_record = !m->cannot_wait };
+                                 .is_record = !m->cannot_wait,
+                                 .is_part = m->is_part };
     bool                   is_accepted = publish_request(w, &r).reason < RC_UNSPECIFIED_ERROR;
 
     life.has_unstored |= r.is_unstored;

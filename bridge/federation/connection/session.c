@@ -205,7 +205,7 @@ static uint64_t offered_capabilities(const struct fed_session *s)
 {
     uint64_t offered = FED_CAN_NEGOTIATE | (fleet_channel_is_offered(s) ? FED_CAN_CONTROL : 0);
 
-    offered |= FED_CAN_PARTS | FED_CAN_FILES | FED_CAN_DEFAULT_EXPIRY | FED_CAN_TIMELINES;
+    offered |= FED_CAN_PARTS | FED_CAN_FILES | FED_CAN_DEFAULT_EXPIRY | FED_CAN_TIMELINES | FED_CAN_MARK_PARTS;
     if (!s->policy->shares_fleet && (s->peer->role == FED_LINK || has_partner()))
         offered |= FED_CAN_FAIL_OVER;
     if (!s->policy->shares_fleet)

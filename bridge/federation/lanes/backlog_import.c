@@ -12,6 +12,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/os/store_clock.h"
 #include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 #include "storage/shard/lane/lane_import.h"
 
@@ -84,6 +85,7 @@ static void propose_records(struct piece_import *import, struct worker *w, uint6
 
     for (struct cursor c = cursor_of(buffer_view(&import->records)); lane_record_next(&c, &r);) {
         r.blob = r.parts_bytes ? blob : 0;
+        r.is_part &= node_state_all_know(w->broker->state, LINK_FEATURE_0_9);
         fed_backlog_convert_times(&r, to_store_ms);
         lane_record_put(&records, &r);
     }

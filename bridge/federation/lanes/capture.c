@@ -25,6 +25,8 @@
 #include "broker/lib/base/random.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/message_stamp.h"
+#include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "storage/shard/command.h"
 
 enum {
@@ -86,10 +88,25 @@ static bool is_too_large(const struct message *m)
     return !fits_one_record(m) && !may_go_in_parts(m);
 }
 
-/* A message from another peer is not refused for one full lane: that would stop its whole link. */
-static enum drop_reason refusal_of_route(struct worker *w, const struct fed_route *route)
+/* The record of a part passes the limits of a lane. A broker that passes records on to its sites treats them as other messages
+ * there, so that a dead site cannot fill its disk. */
+static bool keeps_part(const struct publish_request *r, const struct fed_route *route)
 {
-    enum fed_room room = fed_lane_room(w, route->peer, route->lane);
+    return r && UNLIKELY(r->is_part) && (r->origin == ORIGIN_DEVICE || route->peer->role == FED_LINK);
+}
+
+static enum fed_room room_for(struct worker *w, const struct publish_request *r, const struct fed_route *route)
+{
+    if (keeps_part(r, route))
+        return publish_disk_is_full(w) ? FED_AT_RESERVE : FED_HAS_ROOM;
+    return fed_lane_room(w, route->peer, route->lane);
+}
+
+/* A message from another peer is not refused for one full lane: that would stop its whole link. */
+static enum drop_reason refusal_of_route(struct worker *w, const struct publish_request *r,
+                                         const struct fed_route *route)
+{
+    enum fed_room room = room_for(w, r, route);
 
     if (room == FED_HAS_ROOM || !is_onward(local.arrival, route))
         return DROPPED_UNSPECIFIED;
@@ -117,12 +134,12 @@ static void find_full_queues(struct worker *w, const struct publish_request *r, 
         return;
     list = fed_routes_find(message_topic(m));
     for (const struct fed_route *route = list.routes; route < list.routes + list.count; route++) {
-        enum drop_reason cause = refuses_size && is_too_large(m) ? DROPPED_TOO_LARGE : refusal_of_route(w, route);
+        enum drop_reason cause = refuses_size && is_too_large(m) ? DROPPED_TOO_LARGE : refusal_of_route(w, r, route);
 
         if (cause == DROPPED_UNSPECIFIED)
             continue;
         found->cause = found->cause == DROPPED_UNSPECIFIED ? cause : found->cause;
-        found->must_refuse |= fed_policy(route->peer)->always_refuses[route->lane];
+        found->must_refuse |= fed_policy(route->peer)->always_refuses[route->lane] || keeps_part(r, route);
     }
 }
 
@@ -130,10 +147,9 @@ static void find_open_queue(struct worker *w, const struct publish_request *r, c
 {
     struct fed_route_list list = fed_routes_find(message_topic(m));
 
-    (void)r;
     for (size_t i = 0; i < list.count; i++)
         *found |= is_onward(local.arrival, &list.routes[i]) && !is_too_large(m) &&
-                  fed_lane_room(w, list.routes[i].peer, list.routes[i].lane) == FED_HAS_ROOM;
+                  room_for(w, r, &list.routes[i]) == FED_HAS_ROOM;
 }
 
 static void count_refusal(struct worker *w, const struct message *m)
@@ -165,7 +181,7 @@ static bool becomes_gap(struct worker *w, const struct publish_request *r, const
     bool             is_skipped = r && (r->skip == SKIP_FULL_QUEUES ||
                             (r->skip == SKIP_ISOLATED_QUEUES && !fed_policy(p)->always_refuses[route->lane]));
 
-    if (LIKELY(room == FED_HAS_ROOM))
+    if (LIKELY(room == FED_HAS_ROOM) || keeps_part(r, route))
         return false;
     if (!is_deletion && !record->is_sync && (record->qos == 0 || is_skipped))
         return true;
@@ -453,6 +469,27 @@ static void carry_stamp(struct lane_record *record, struct message_stamp stamp)
         record->time_ms += (uint64_t)ahead_ms;
 }
 
+/* Appends a marked record to the lanes that keep it, and removes their routes. */
+static void append_part(struct worker *w, struct publish_request *r, struct message *m, struct lane_record record,
+                        struct fed_route_list *list)
+{
+    size_t left = 0;
+
+    record.is_part = node_state_all_know(w->broker->state, LINK_FEATURE_0_9);
+    for (size_t i = 0; i < list->count; i++) {
+        struct fed_route      route = list->routes[i];
+        struct fed_route_list one = { &route, 1 };
+
+        if (keeps_part(r, &route)) {
+            encode_or_drop(w, r, m, &record, &one);
+            append_record(w, r, m, one, nullptr);
+        } else {
+            list->routes[left++] = route;
+        }
+    }
+    list->count = left;
+}
+
 static void capture(struct worker *w, struct publish_request *r, struct message *m, struct fed_route_list list)
 {
     struct lane_record record = record_of(w, m);
@@ -471,6 +508,8 @@ static void capture(struct worker *w, struct publish_request *r, struct message 
         fed_unstored_note(record.topic);
     if (list.count > 1)
         note_fan_out(&record, list);
+    if (r && UNLIKELY(r->is_part))
+        append_part(w, r, m, record, &list);
     encode_or_drop(w, r, m, &record, &list);
     for (size_t i = 0; i < list.count; i++) {
         if (record.retain)

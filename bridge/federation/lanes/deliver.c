@@ -281,6 +281,7 @@ static enum fed_delivery publish_record(struct fed_session *s, enum lane lane, u
     struct publish_outcome outcome;
 
     request->link = s->peer->name;
+    request->is_part = r->is_part;
     request->parts.stamp = stamp_of(s, lane, seq, r);
     request->screening = slot->screening;
     request->is_retry = s->held_since_ms != 0;

@@ -362,16 +362,16 @@ size_t fed_frame_get(struct view in, struct fed_frame *out, const char **error)
 
 static const uint64_t check_is_time = (uint64_t)1 << 63;
 
-/* It leaves out has_default_expiry, which a peer without FED_CAN_DEFAULT_EXPIRY does not get. */
+/* It leaves out has_default_expiry and is_part, which an older peer does not get. */
 static uint64_t hash_of_message(const struct lane_record *r)
 {
     struct lane_record plain = *r;
     struct buffer      encoded = { 0 };
     uint64_t           hash;
 
-    if (LIKELY(!r->has_default_expiry))
+    if (LIKELY(!r->has_default_expiry && !r->is_part))
         return stable_hash(r->encoded);
-    plain.has_default_expiry = false;
+    plain.has_default_expiry = plain.is_part = false;
     lane_record_put(&encoded, &plain);
     hash = stable_hash(buffer_view(&encoded));
     buffer_fini(&encoded);

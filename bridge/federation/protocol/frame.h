@@ -45,6 +45,7 @@ enum fed_capability {
     FED_CAN_FAIL_OVER = 1 << 5, /* a site always offers it, a cloud if it has a standby or is one */
     FED_CAN_DEFAULT_EXPIRY = 1 << 6, /* records keep has_default_expiry */
     FED_CAN_RELAY = 1 << 7,
+    FED_CAN_MARK_PARTS = 1 << 8, /* records keep is_part */
 };
 
 enum fed_frame_type {

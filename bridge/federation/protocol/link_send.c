@@ -333,6 +333,10 @@ static void select_records(struct fed_link *l, enum lane lane, const struct lane
             r.has_default_expiry = false;
             encode_again(&r, &room);
         }
+        if (UNLIKELY(r.is_part) && !r.gap.count && !fed_link_can(l, FED_CAN_MARK_PARTS)) {
+            r.is_part = false;
+            encode_again(&r, &room);
+        }
         lane_writer_add(w, &r);
     }
     buffer_fini(&room);

@@ -67,7 +67,7 @@ static void default_expiry(struct worker *w, struct publish_request *r)
     const struct conf *conf = r->session ? r->session->conf : w->conf;
     uint64_t           ms = r->session ? r->session->zone->mqtt.message_expiry_interval : conf->mqtt.message_expiry_interval;
 
-    if ((r->parts.flags & (MESSAGE_EXPIRES | MESSAGE_SYS)) || ms == CONF_INFINITY)
+    if ((r->parts.flags & (MESSAGE_EXPIRES | MESSAGE_SYS)) || ms == CONF_INFINITY || r->is_part)
         return;
     if (r->session && conf != w->conf) /* a correction also reaches a publisher that stays connected */
         ms = max_u64(ms, conf_zone_find(w->conf, r->session->zone->name)->mqtt.message_expiry_interval);

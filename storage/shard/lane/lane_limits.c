@@ -2,7 +2,7 @@
  * lane_limits.c - replaces the messages that exceed a lane's limits with gap records.
  *
  * The newest retained message of a topic is never dropped, and neither is its deletion. Retained state therefore converges
- * whatever the limits are.
+ * whatever the limits are. The record of a part is never dropped either, because its PLC has been acknowledged.
  */
 #include "broker/lib/base/little_endian.h"
 #include "storage/shard/lane/lane_rows.h"
@@ -32,7 +32,7 @@ struct pass {
 
 static bool is_exempt(const struct pass *p, const struct lane_record *r, uint64_t seq)
 {
-    return (r->retain || p->keeps_newest) && lane_topic_newest(p->id, r) <= seq;
+    return r->is_part || ((r->retain || p->keeps_newest) && lane_topic_newest(p->id, r) <= seq);
 }
 
 static void drop_record(struct pass *p, const struct lane_record *r)

@@ -14,6 +14,7 @@ enum record_flags {
 };
 
 static const uint64_t default_expiry_bit = (uint64_t)1 << 47;
+constexpr uint64_t    PART_BIT = (uint64_t)1 << 47;
 
 const char *lane_name(enum lane lane)
 {
@@ -66,7 +67,7 @@ void lane_record_put(struct buffer *b, const struct lane_record *r)
                (r->deadline_ms ? RECORD_EXPIRES : 0) | (is_routed ? RECORD_ROUTED : 0) |
                (r->parts_bytes ? RECORD_IN_PARTS : 0),
            1);
-    put_le(b, r->time_ms, 6);
+    put_le(b, (r->time_ms & ~PART_BIT) | (r->is_part ? PART_BIT : 0), 6);
     if (r->deadline_ms)
         put_le(b, r->deadline_ms | (r->has_default_expiry ? default_expiry_bit : 0), 6);
     if (is_routed) {
@@ -100,6 +101,8 @@ static bool read_message(struct cursor *c, unsigned flags, struct lane_record *r
     r->retain = flags & RECORD_RETAIN;
     r->is_sync = flags & RECORD_SYNC;
     r->time_ms = read_le(c, 6);
+    r->is_part = r->time_ms & PART_BIT;
+    r->time_ms &= ~PART_BIT;
     r->deadline_ms = flags & RECORD_EXPIRES ? read_le(c, 6) : 0;
     r->has_default_expiry = r->deadline_ms & default_expiry_bit;
     r->deadline_ms &= ~default_expiry_bit;

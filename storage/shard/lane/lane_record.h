@@ -52,6 +52,7 @@ struct lane_record {
     bool            retain;
     bool            is_sync;        /* repeats retained state; not a new publication */
     bool            has_default_expiry; /* mqtt/message.h; the highest bit of the deadline, from feature level 15 on */
+    bool            is_part;        /* a part's record, which no limit drops; the highest bit of the time, from feature level 18 on */
     uint64_t        time_ms;        /* first receipt; UTC on the link and if `visited` is set, else the store time */
     uint64_t        deadline_ms;    /* Message Expiry in the sender's store time; 0: none */
     uint64_t        id;             /* set where a message is sent to several brokers; else 0 */

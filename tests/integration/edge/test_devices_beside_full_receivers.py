@@ -98,7 +98,6 @@ def test_a_cluster_that_reads_devices_isolates_its_full_link_unless_it_leads_to_
         eventually(lambda: filler.publish("plant/filler", json.dumps("x" * 3000), 1) and "federation_queue_full/cloud" in alarms(node))
         assert filler.publish("plant/filler", b"0", 1).code == code
         assert_the_plant_works(plc, hmi)
-        if code == 0:
-            plc.make(2)
-            eventually(lambda: len(plc.acknowledged()) == 2)
+        plc.make(2)
+        eventually(lambda: len(plc.acknowledged()) == 2)
         assert "federation_message_dropped peer=cloud" in node.log_text()
