@@ -79,13 +79,22 @@ static bool wants_replication(const struct integration_entry *e)
     return type && !type->is_local && (!conf_value_is_scalar(v) || strcmp(v->text, "false") != 0);
 }
 
+/* The edge node's default size applies only on a short disk. With drop_new, its queue could not give the space back. */
+static bool has_elastic_queue(const struct conf *conf, const struct integration_entry *e,
+                              const struct conduit_options *o)
+{
+    return is_edge_node(conf, e) && strcmp(o->overflow, "drop_oldest") == 0 &&
+           !conf_value_get(conf_value_get(e->value, VIEW("resource_opts")), VIEW("max_buffer_bytes"));
+}
+
 /* `fill_ms` is the time that records wait for their batch to fill. */
-static void set_queue_limits(struct sink *s, const struct conduit_options *o, uint64_t fill_ms)
+static void set_queue_limits(struct sink *s, const struct conduit_options *o, uint64_t fill_ms, bool is_elastic)
 {
     /* That wait is no delay; `infinity` stays as it is when the sum wraps around. */
     atomic_store(&s->stall_alarm_ms, max_u64(o->stall_alarm_after, o->stall_alarm_after + fill_ms));
     atomic_store(&s->age_alarm_ms, max_u64(o->age_alarm_after, o->age_alarm_after + fill_ms));
-    atomic_store(&s->max_bytes, o->max_buffer_bytes);
+    atomic_store(&s->max_bytes, is_elastic ? UINT64_MAX : o->max_buffer_bytes);
+    atomic_store(&s->short_disk_bytes, is_elastic ? o->max_buffer_bytes : 0);
     atomic_store(&s->max_records, o->max_buffer_records == CONF_INFINITY_U32 ? UINT64_MAX : o->max_buffer_records);
     atomic_store(&s->overflow, strcmp(o->overflow, "drop_oldest") == 0 ? SINK_DROP_OLDEST
                                : strcmp(o->overflow, "drop_new") == 0  ? SINK_DROP_NEW
@@ -104,7 +113,7 @@ static void set_up_sink_without_link(struct sink *s, const struct conf *conf, co
     if (conf_section_read(conduit_options_schema(), conf, value, &options, &why) == ST_OK) {
         if (is_edge_node(conf, e))
             edge_node_limit_queue(conf, options.settings);
-        set_queue_limits(s, options.settings, 0);
+        set_queue_limits(s, options.settings, 0, has_elastic_queue(conf, e, options.settings));
     }
     atomic_store(&s->may_replicate, wants_replication(e));
     conf_section_free(&options);
@@ -118,7 +127,8 @@ static void set_up_sink(const struct conf *conf, const struct integration_entry 
     if (e->link) {
         const struct conduit_options *o = conduit_options(e->link);
 
-        set_queue_limits(s, o, e->link->writes_segments ? e->link->segment_limits.interval_ms : o->batch_time);
+        set_queue_limits(s, o, e->link->writes_segments ? e->link->segment_limits.interval_ms : o->batch_time,
+                         has_elastic_queue(conf, e, o));
         atomic_store(&s->may_replicate, o->replicated && !e->link->type->is_local);
         atomic_store(&s->stores_points, e->link->type->stores_points);
     } else if (e->wrong) {

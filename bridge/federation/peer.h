@@ -128,6 +128,7 @@ struct fed_policy {
     struct lane_limits       limits[LANES];
     bool                     always_refuses[LANES]; /* overflow = reject_new */
     bool                     uses_free_disk[LANES]; /* `limits` has no size: queue_size.h */
+    bool                     is_elastic[LANES];     /* the size in `limits` applies only on a short disk: queue_size.h */
     enum fed_standing        standing;
     uint64_t                 enrolment;             /* differs for each invitation; 0: a listener verifies its certificate */
     bool                     has_record;
@@ -166,6 +167,7 @@ struct fed_peer {
 
     atomic_ullong            bytes[LANES];       /* in its lanes: as last read, plus what this node has appended since */
     atomic_ullong            ring_bytes[LANES];  /* queue_size.c */
+    bool                     has_no_excess[LANES]; /* queue_size.c, on worker 0: it did not pass its size while there was room */
     atomic_ullong            rejected;
     atomic_ullong            news;               /* fed.news at its last change that a relay passes on at once */
     atomic_ullong            dropped;            /* messages in gaps that this node has made or received */

@@ -11,6 +11,13 @@ static atomic_ullong largest_now, largest_before; /* noted in this second and in
 static atomic_ullong majority_room =
     UINT64_MAX; /* above their reserve, while no majority of the cores is above its headroom */
 
+static atomic_bool is_peer_at_headroom;
+
+bool disk_share_limits_elastic(const struct disk_reserve *reserve)
+{
+    return disk_reserve_limits_queues(reserve) || atomic_load_explicit(&is_peer_at_headroom, memory_order_relaxed);
+}
+
 void disk_share_note_queue(uint64_t bytes)
 {
     unsigned long long largest = atomic_load(&largest_now);
@@ -44,6 +51,7 @@ void disk_share_sample(struct membership *membership)
     atomic_store(&largest_now, 0);
     if (membership)
         membership_each(membership, survey_core, &s);
+    atomic_store(&is_peer_at_headroom, s.at_headroom > 0);
     atomic_store(&majority_room, s.at_headroom > 0 && 2 * s.at_headroom >= s.cores ? s.most_room_bytes : UINT64_MAX);
 }
 

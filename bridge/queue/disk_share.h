@@ -35,6 +35,9 @@ MUST_USE bool disk_share_is_tight(struct disk_share disk);
  * falls, because dropped records free their space late, and the queue would drop all of them meanwhile. */
 MUST_USE uint64_t disk_share_ring_bytes(struct disk_share disk, uint64_t queue_bytes, uint64_t ring_bytes);
 
+/* Step 3 of storage/db/give_way.h has begun here, or another core is at its headroom. That one cannot cut a replicated queue itself. */
+MUST_USE bool disk_share_limits_elastic(const struct disk_reserve *reserve);
+
 /* Each queue reports its size once a second. */
 void disk_share_note_queue(uint64_t bytes);
 /* Once a second, on one thread. `membership` is NULL on a single node. */

@@ -94,8 +94,20 @@ static uint64_t bytes_on_disk(const struct queue *q)
     return atomic_load(&q->bytes) + atomic_load(&q->failed) * atomic_load(&q->failed_size);
 }
 
+/* What the queue has on this node's disk beyond the limit to which it goes back. */
+static uint64_t excess_bytes(struct sink *s)
+{
+    uint64_t            limit = atomic_load(&s->short_disk_bytes);
+    const struct queue *q = limit > 0 && s->queue ? sink_filling_queue(s) : NULL;
+    uint64_t            bytes = q && q != &s->address ? atomic_load(&q->bytes) : 0;
+
+    return bytes - min_u64(bytes, limit);
+}
+
 void sinks_sample(void)
 {
+    uint64_t excess = 0;
+
     disk_share_sample(sinks_broker() ? sinks_broker()->state->membership : NULL);
     avoid_failing_shards();
     replication_find_queues();
@@ -105,7 +117,10 @@ void sinks_sample(void)
             disk_share_note_queue(bytes_on_disk(sink_filling_queue(s)));
         pace_sample(&s->pace, atomic_load_explicit(&s->matched, memory_order_relaxed));
         sink_weigh(s);    /* also one that nobody empties any more */
+        excess += excess_bytes(s);
     }
+    if (all.disk)
+        disk_reserve_note_excess(&all.disk->reserve, ELASTIC_EDGE_NODE, excess);
 }
 
 /* IoT Hub allows one connection per identity, and actions share identities, so one node has to send for all of them. */
@@ -225,8 +240,12 @@ static bool is_near(uint64_t n, uint64_t limit, unsigned percent)
 uint64_t sink_byte_limit(const struct sink *s)
 {
     uint64_t ring_bytes = atomic_load_explicit(&s->ring_bytes, memory_order_relaxed);
+    uint64_t short_disk_bytes = atomic_load_explicit(&s->short_disk_bytes, memory_order_relaxed);
+    uint64_t max_bytes = atomic_load_explicit(&s->max_bytes, memory_order_relaxed);
 
-    return min_u64(atomic_load_explicit(&s->max_bytes, memory_order_relaxed), ring_bytes ? ring_bytes : UINT64_MAX);
+    if (short_disk_bytes > 0 && all.disk && disk_share_limits_elastic(&all.disk->reserve))
+        max_bytes = min_u64(max_bytes, short_disk_bytes);
+    return min_u64(max_bytes, ring_bytes ? ring_bytes : UINT64_MAX);
 }
 
 static uint64_t size_with_incoming(const atomic_ullong *queued, struct sink_incoming *incoming)

@@ -34,14 +34,14 @@ enum sink_room {
     SINK_REFUSES,       /* full: the publisher is refused */
 };
 
-/* EMQX's names: dots are underscores here. Ours: publishes that the full queue held back, records that another node got, and
- * records that were sent at QoS 0 and may have been lost with their connection. */
+/* EMQX's names: dots are underscores here. Ours: publishes that the full queue held back, records that another node got,
+ * records that were sent at QoS 0 and may have been lost with their connection, and lines that disk_log has deleted. */
 /* clang-format off */
 #define SINK_COUNTERS(C)                                                                                            \
     C(matched) C(received) C(success) C(failed) C(dropped) C(dropped_queue_full) C(dropped_expired)                 \
     C(dropped_other) C(dropped_resource_not_found) C(dropped_resource_stopped) C(retried) C(retried_success)        \
     C(retried_failed) C(late_reply) C(held_back) C(handed_over) C(aggregated_upload_success)                        \
-    C(aggregated_upload_failure) C(unconfirmed)
+    C(aggregated_upload_failure) C(unconfirmed) C(rotated_away)
 /* clang-format on */
 
 /* Defaults of resource_opts.stall_alarm_after and age_alarm_after, also for a queue without an action. */
@@ -81,6 +81,7 @@ struct sink {
     atomic_bool    stores_points; /* connector_type.stores_points */
     atomic_uint    overflow;      /* enum sink_overflow */
     atomic_ullong  max_records, max_bytes;    /* UINT64_MAX: no limit */
+    atomic_ullong  short_disk_bytes;          /* its limit from step 3 of storage/db/give_way.h on; 0: none */
     struct sink_incoming incoming_records, incoming_bytes;
     atomic_ullong  stall_alarm_ms, age_alarm_ms;
     struct sink_watch watch;
@@ -119,7 +120,7 @@ void sink_note_target(struct view id, bool is_reachable);
 bool sink_local_queue_lacks_disk(struct sink *s);
 /* No record can be stored, whatever the limits of the sink are. */
 bool sink_is_blocked(struct sink *s);
-/* The size at which the queue is full: max_buffer_bytes, or less for drop_oldest on a full disk. UINT64_MAX: none. */
+/* The size at which the queue is full: max_buffer_bytes, or less for drop_oldest on a short disk. UINT64_MAX: none. */
 uint64_t sink_byte_limit(const struct sink *s);
 /* The size up to which the queue is sure to have room on the disk. UINT64_MAX: the disk has plenty. */
 uint64_t sink_assured_bytes(const struct sink *s);

@@ -25,7 +25,7 @@ static uint64_t reported_limit(struct fed_peer *p, enum lane lane)
     uint64_t       capacity = fed_lane_capacity(p, lane);
 
     if (!fed_policy(p)->uses_free_disk[lane] || capacity > UINT64_MAX - step)
-        return fed_policy(p)->limits[lane].max_bytes;
+        return fed_lane_max_bytes(p, lane);
     return max_u64((capacity + step - 1) / step, 1) * step;
 }
 

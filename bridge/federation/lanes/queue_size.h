@@ -3,6 +3,9 @@
  * queue_size.h - how much a lane may hold: its max_bytes, and the free disk above the reserve and its headroom
  * (storage/db/disk_reserve.h).
  *
+ * A site's lane without a written size is *elastic*: its default size applies only from step 3 of storage/db/give_way.h on. If it
+ * has outgrown that size by then, it drops its oldest messages once, and follows its own overflow rule afterwards.
+ *
  * Threads    any, unless a function says otherwise.
  */
 #include "bridge/federation/peer.h"
@@ -18,6 +21,10 @@ enum fed_room {
 enum fed_room fed_lane_room(struct worker *w, struct fed_peer *p, enum lane lane);
 /* False: all lanes have room. Thread: w. */
 bool fed_lanes_may_be_full(struct worker *w);
+/* The size at which its overflow rule applies now. UINT64_MAX: none. */
+uint64_t fed_lane_max_bytes(const struct fed_peer *p, enum lane lane);
+/* Tells the disk's account what elastic lanes can give back. Thread: worker 0, once a second. */
+void fed_lanes_note_excess(void);
 /* The size at which the lane is full, or drops old messages. UINT64_MAX: unknown. */
 uint64_t fed_lane_capacity(struct fed_peer *p, enum lane lane);
 /* The limits for the shard to apply to lanes in this state. Thread: worker 0. */

@@ -117,7 +117,10 @@ void fed_store_open(struct worker *w, struct fed_peer *p, fed_state_fn *done, vo
     struct durable_request *r = command_new(p, done, arg);
     struct lane_limits limits[LANES];
 
-    memcpy(limits, fed_policy(p)->limits, sizeof(limits));
+    for (unsigned lane = 0; lane < LANES; lane++) {
+        limits[lane] = fed_policy(p)->limits[lane];
+        limits[lane].max_bytes = fed_lane_max_bytes(p, (enum lane)lane);
+    }
     keep_what_other_nodes_keep(p, limits);
     put_open_or_limit(durable_command(r), p, random_u64() | 1, limits);
     durable_propose(w, r);
@@ -358,6 +361,7 @@ void fed_store_tick(struct worker *w)
 {
     bool may_be_full = false;
 
+    fed_lanes_note_excess();
     FED_EACH_PEER(p)
     {
         struct poll *poll;

@@ -14,7 +14,7 @@
 
 enum {
     BATCH_MAX = 256 * KIB,
-    SITE_QUEUE_BYTES = 1024 * MIB, /* by default: sites share a disk, which one that is gone must not fill */
+    SITE_QUEUE_BYTES = 1024 * MIB, /* on a short disk: sites share it, and one that is gone must not stop the others */
 };
 
 const char *fed_standing_name(enum fed_standing standing)
@@ -43,6 +43,8 @@ static void set_lane_limits(struct fed_policy *p, enum fed_role role, bool refus
     p->always_refuses[lane] =
         q->overflow == CONF_FEDERATION_REJECT_NEW || (q->overflow == CONF_FEDERATION_AUTO && refuses_by_default);
     p->uses_free_disk[lane] = q->max_bytes == 0 && role == FED_LINK;
+    /* With reject_new, a queue could not give the space back. */
+    p->is_elastic[lane] = q->max_bytes == 0 && role != FED_LINK && !p->always_refuses[lane];
 }
 
 /* One dead site must not stop what is published to all sites. */
@@ -242,8 +244,10 @@ static void follow_record(struct fed_policy *p, const json_t *record)
     p->enrolment = fleet_record_enrolment(record);
     if (fleet_number(record, "max_rate"))
         p->settings.max_rate = fleet_number(record, "max_rate");
-    for (unsigned lane = 0; lane < LANES && fleet_number(record, "max_bytes"); lane++)
+    for (unsigned lane = 0; lane < LANES && fleet_number(record, "max_bytes"); lane++) {
         p->limits[lane].max_bytes = fleet_number(record, "max_bytes");
+        p->is_elastic[lane] = false;
+    }
     if (p->standing == FED_RETIRED)
         buffer_clear(&p->may_receive);
 }
@@ -290,7 +294,7 @@ static bool has_same_limits(const struct fed_policy *a, const struct fed_policy 
     return a->limits[lane].max_bytes == b->limits[lane].max_bytes &&
            a->limits[lane].max_age_ms == b->limits[lane].max_age_ms &&
            a->limits[lane].overflow == b->limits[lane].overflow && a->always_refuses[lane] == b->always_refuses[lane] &&
-           a->uses_free_disk[lane] == b->uses_free_disk[lane];
+           a->uses_free_disk[lane] == b->uses_free_disk[lane] && a->is_elastic[lane] == b->is_elastic[lane];
 }
 
 bool fed_policy_equals(const struct fed_policy *a, const struct fed_policy *b)

@@ -81,7 +81,7 @@ static void measure_lanes(struct fed_peer *p, uint64_t now_ms, struct lane_fill 
 
         f->capacity = max_u64(fed_lane_capacity(p, f->lane), max_u64(f->bytes, 1));
         f->percent = (unsigned)((double)f->bytes * 100 / (double)f->capacity);
-        rate = f->capacity < fed_policy(p)->limits[i].max_bytes ? total : growth[i];
+        rate = f->capacity < fed_lane_max_bytes(p, f->lane) ? total : growth[i];
         left_s = rate > 0 ? (double)(f->capacity - f->bytes) / rate : (double)UINT32_MAX;
         f->seconds_left = left_s < (double)UINT32_MAX ? (uint64_t)left_s : NOT_GROWING;
     }
