@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "bridge/delivery/connector.h"
+#include "bridge/queue/sink.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/file_io.h"
 #include "broker/lib/base/mem.h"
@@ -22,7 +23,8 @@
     F(STRING, filepath, "",          IS(.required = true), "File path. Rotated files get the suffixes .1, .2 ...")   \
     F(BYTES,  max_file_size, "10MB", NULL, "Size at which the file is rotated.")              \
     F(RAW, rotation, NULL, NULL, "Accepted for EMQX's rotation by time; files are rotated by size only.") \
-    F(UINT,   max_file_number, "10", NULL, "Number of files to keep.")
+    F(UINT, max_file_number, "10", NULL,                                                                  \
+      "Number of files to keep. The action's metric rotated_away counts the lines of deleted files.")
 CONF_SECTION(disk_log_server, SERVER)
 
 /* clang-format off */
@@ -42,6 +44,7 @@ CONF_SECTION(disk_log_action, ACTION)
 
 struct link_file {
     const struct disk_log_server *server;
+    const char                   *action_id;
     char                         *path;
     int                           fd;
     uint64_t                      size;    /* valid while the file is locked */
@@ -96,30 +99,60 @@ static bool lock_file(struct link_file *l)
     return false;
 }
 
+/* The caller frees it. Number 0 is the current file. */
+static char *numbered_path(const struct link_file *l, unsigned number)
+{
+    char *path = NULL;
+
+    if ((number ? asprintf(&path, "%s.%u", l->path, number) : asprintf(&path, "%s", l->path)) < 0)
+        abort();
+    return path;
+}
+
 static bool rename_file(const struct link_file *l, unsigned from)
 {
-    char *a = NULL, *b = NULL;
-    bool  ok;
+    char *a = numbered_path(l, from), *b = numbered_path(l, from + 1);
+    bool  ok = rename(a, b) == 0 || errno == ENOENT;
 
-    if ((from ? asprintf(&a, "%s.%u", l->path, from) : asprintf(&a, "%s", l->path)) < 0 ||
-        asprintf(&b, "%s.%u", l->path, from + 1) < 0)
-        abort();
-    ok = rename(a, b) == 0 || errno == ENOENT;
     free(a);
     free(b);
     return ok;
 }
 
-static bool rotate(struct link_file *l)
+/* `deleted_fd` is set if the oldest file was deleted. It is read later, so that other writers do not wait for that. */
+static bool rotate(struct link_file *l, int *deleted_fd)
 {
+    unsigned last = l->server->max_file_number > 1 ? l->server->max_file_number - 1 : 0;
+    char    *oldest;
+    bool     ok;
+
     if (l->size == 0 || l->size < l->server->max_file_size)
         return true;
-    for (unsigned i = l->server->max_file_number > 1 ? l->server->max_file_number - 1 : 0; i-- > 0;)
-        if (!rename_file(l, i))
-            return false;
-    if (l->server->max_file_number <= 1 && unlink(l->path) != 0)
-        return false;
-    return lock_file(l);
+    oldest = numbered_path(l, last);
+    *deleted_fd = open(oldest, O_RDONLY | O_CLOEXEC);
+    ok = unlink(oldest) == 0 || errno == ENOENT;
+    free(oldest);
+    if (!ok && *deleted_fd >= 0) {
+        (void)close(*deleted_fd);
+        *deleted_fd = -1;
+    }
+    for (unsigned i = last; ok && i-- > 0;)
+        ok = rename_file(l, i);
+    return ok && lock_file(l);
+}
+
+/* Closes `fd`. */
+static void count_deleted_lines(const struct link_file *l, int fd)
+{
+    char     block[16 * KIB];
+    uint64_t lines = 0;
+
+    for (ssize_t len; (len = read(fd, block, sizeof(block))) > 0;) {
+        for (ssize_t i = 0; i < len; i++)
+            lines += block[i] == '\n';
+    }
+    (void)close(fd);
+    sink_count(&sink_of(view_of(l->action_id))->rotated_away, lines);
 }
 
 /* A write that fails leaves no part of a line. */
@@ -139,6 +172,7 @@ static bool send_batch(void *link, struct batch *d)
 {
     struct link_file *l = link;
     struct buffer     text;
+    int               deleted_fd = -1;
     bool              ok;
 
     buffer_init(&text);
@@ -148,10 +182,12 @@ static bool send_batch(void *link, struct batch *d)
         else
             delivery_judge(d, &d->items[i], DELIVERY_REFUSED, "a value is too large");
     }
-    ok = lock_file(l) && rotate(l) && write_all(l, buffer_view(&text)) && flock(l->fd, LOCK_UN) == 0 &&
+    ok = lock_file(l) && rotate(l, &deleted_fd) && write_all(l, buffer_view(&text)) && flock(l->fd, LOCK_UN) == 0 &&
          (!l->synced || fdatasync(l->fd) == 0);
     if (!ok)
         (void)snprintf(d->error, sizeof(d->error), "%s: %s", l->path, strerror(errno));
+    if (deleted_fd >= 0)
+        count_deleted_lines(l, deleted_fd);
     buffer_fini(&text);
     for (size_t i = 0; ok && i < d->count; i++)
         if (d->items[i].outcome == DELIVERY_AGAIN)
@@ -185,6 +221,7 @@ static enum status open_link(const struct connector_place *p, void **out, char *
     l->fd = -1;
     l->timeout_ms = min_u64(p->timeout_ms, 3600 * 1000);
     l->server = p->server;
+    l->action_id = p->id;
     l->path = conf_expand_path(p->conf, l->server->filepath);
     l->line = template_new(view_of(a && *a->template ? a->template : "${.}"));
     l->synced = !a || strcmp(a->write_mode, "async") != 0;

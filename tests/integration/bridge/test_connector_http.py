@@ -189,6 +189,18 @@ def test_two_actions_share_a_rotating_file(tmp_path):
     assert (tmp_path / "log").read_text() == '"ALARM"\n'
 
 
+@pytest.mark.parametrize("files", [1, 3])
+def test_lines_that_a_rotation_deletes_are_counted(tmp_path, files):
+    conf = (f'connectors.disk_log.f {{ filepath = "{tmp_path}/log", max_file_size = 1KB, max_file_number = {files} }}\n'
+            'actions.disk_log.f { connector = f, parameters.template = "${payload}" }\n')
+    with DataPath(conf + rule("all", 'SELECT payload FROM "t"', "disk_log:f")) as b:
+        for _ in range(10):
+            b.publish("d", ("t", "x" * 600))
+            assert b.drained("disk_log:f") == []
+        kept = sum(path.read_text().count("\n") for path in tmp_path.glob("log*"))
+        assert (kept, b.metric("disk_log:f", "rotated_away")) == (2 * files, 10 - 2 * files)
+
+
 def test_settings_that_cannot_work_are_refused():
     wrong = [("pgsql", {}, {"sql": "INSERT INTO t VALUES ('dev-${clientid}')"}, "placeholder inside a quoted text"),
              ("mysql", {}, {"sql": "INSERT INTO t VALUES ('it\\'s ${clientid}')"}, "placeholder inside a quoted text"),
