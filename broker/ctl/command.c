@@ -506,7 +506,7 @@ static const struct ctl_command commands[] = {
     { "data backup",        "<path>",      "Back up the store of the running node",     1, 1, ctl_data_backup },
     { "data export",        "[<path> | --dir <folder> | [--root-keys a,b] [--table-sets a,b]]",      "Export sessions, retained messages and tables as text", 0, 4, ctl_data_export },
     { "data import",        "[--dry-run] [--overwrite] [--tables-only] [--leave-out <name>,...] <path>", "Import an export of Mainspring or EMQX, or EMQX's lists of sessions", 1, 15, ctl_data_import },
-    { "data backlogs",      "",            "List the largest durable backlogs on this node, with size and age", 0, 0, ctl_data_backlogs },
+    { "data backlogs",      "",            "List what holds this node's disk, largest first, and what frees it", 0, 0, ctl_data_backlogs },
     { "data rotate_key",    "",            "Encrypt later writes with a new data key", 0, 0, ctl_data_rotate_key },
     { "backup",             "<path>",      "Alias of data backup",          1, 1, ctl_data_backup },
 };

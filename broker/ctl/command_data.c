@@ -189,27 +189,6 @@ void ctl_data_import(const struct ctl_request *r, struct ctl_reply *reply)
     buffer_fini(&route);
 }
 
-static void backlog_line(struct buffer *out, json_t *row)
-{
-    const char *key;
-    json_t     *value;
-
-    json_object_foreach(row, key, value) {
-        if (strcmp(key, "filter") != 0)
-            buffer_printf(out, " %s=", key);
-        ctl_print_value(out, value);
-    }
-    buffer_printf(out, "\n");
-}
-
-void ctl_data_backlogs(const struct ctl_request *r, struct ctl_reply *reply)
-{
-    json_t *rows;
-
-    (void)ctl_rest_get(r, true, &rows, "/monitor/backlogs");
-    ctl_print_rows(r, reply, json_pack("{s:o}", "data", rows), "No backlogs.", backlog_line);
-}
-
 void ctl_data_rotate_key(const struct ctl_request *r, struct ctl_reply *reply)
 {
     json_t *key = NULL;

@@ -82,6 +82,33 @@ void ctl_collections_show(const struct ctl_request *r, struct ctl_reply *reply)
     json_decref(fields);
 }
 
+/* The metrics have the retention in force, which a setting may lower. */
+static void print_retention(const struct ctl_request *r, struct ctl_reply *reply, const json_t *stream)
+{
+    static const struct {
+        const char *name;
+        json_int_t  ms;
+    } units[] = { { "d", 86'400'000 }, { "h", 3'600'000 }, { "min", 60'000 }, { "s", 1000 }, { "ms", 1 } };
+    char      *name = ctl_escaped(r->args[0]);
+    json_t    *metrics = nullptr;
+    json_int_t ms;
+    size_t     unit = 0;
+
+    (void)ctl_rest_get(r, false, &metrics, "/stream/%s/metrics", name);
+    ms = json_integer_at(metrics, "retention_period");
+    while (ms % units[unit].ms != 0)
+        unit++;
+    if (ms > 0)
+        buffer_printf(&reply->text, "It keeps each message for %" JSON_INTEGER_FORMAT " %s, %s.\n", ms / units[unit].ms,
+                      units[unit].name,
+                      json_is_true(json_object_get(stream, "keeps_unread")) &&
+                              ms == json_integer_at(stream, "data_retention_period")
+                          ? "and longer while a durable reader has not read it"
+                          : "whether or not it was read");
+    json_decref(metrics);
+    free(name);
+}
+
 void ctl_collections_create(const struct ctl_request *r, struct ctl_reply *reply)
 {
     json_t *body = r->arg_count > 2 ? json_loads(r->args[2], 0, NULL) : json_object(), *answer;
@@ -95,8 +122,12 @@ void ctl_collections_create(const struct ctl_request *r, struct ctl_reply *reply
     (void)json_object_set_new(body, "topic_filter", json_string(r->args[1]));
     if (!json_object_get(body, "is_lastvalue"))
         (void)json_object_set_new(body, "is_lastvalue", json_false());
-    if (ctl_rest(r, reply, &answer, "POST", body, "/%ss", noun(r)))
-        print_object(r, reply, answer);
+    if (!ctl_rest(r, reply, &answer, "POST", body, "/%ss", noun(r)))
+        return;
+    print_object(r, reply, json_incref(answer));
+    if (!is_queue(r) && !r->json)
+        print_retention(r, reply, answer);
+    json_decref(answer);
 }
 
 void ctl_collections_delete(const struct ctl_request *r, struct ctl_reply *reply)

@@ -387,6 +387,11 @@ uint64_t durable_store_state_bytes(const struct durable_store *s)
     return bytes;
 }
 
+uint64_t durable_store_retained_bytes(const struct durable_store *s)
+{
+    return db_property(state_db_rocks(state_store_db(s->state)), FAMILY_RETAINED, "rocksdb.live-sst-files-size");
+}
+
 struct folder_size {
     struct file_path folder;
     uint64_t         bytes;

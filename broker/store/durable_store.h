@@ -77,6 +77,8 @@ void durable_store_remove_now(struct durable_store *s, uint16_t shard);
 uint64_t durable_store_message_bytes(const struct durable_store *s);
 /* The same with all rows: queues, retained messages, sessions. */
 uint64_t durable_store_state_bytes(const struct durable_store *s);
+/* The part of that which has the retained messages. */
+uint64_t durable_store_retained_bytes(const struct durable_store *s);
 /* Of the segments of transferred files. It lists their folder. */
 uint64_t durable_store_file_bytes(const struct durable_store *s);
 /* Checksum errors since the start. Any thread. */

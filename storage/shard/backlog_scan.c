@@ -3,6 +3,7 @@
 
 #include "storage/shard/collection/collections.h"
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/owed.h"
 #include "storage/shard/shard_state.h"
 #include "storage/shard/stored.h"
 
@@ -64,13 +65,13 @@ void backlog_scan_step(struct shard *s, struct backlog_scan *scan)
         return;
     }
     for (; scan->_at < end; scan->_at++) {
-        const struct filter *f = filter_table_at(t, scan->_at);
+        struct filter *f = filter_table_at(t, scan->_at);
 
         if (!f || f->head == f->floor)
             continue;
         consider(&largest, f->fid, rank_by_size(f));
         consider(&oldest, f->fid, rank_by_age(f));
-        scan->_counted += f->is_collection ? 0 : f->head - f->floor;
+        scan->_counted += f->is_collection ? 0 : owed_message_count(s, f);
     }
     if (end < t->capacity)
         return;
@@ -91,7 +92,7 @@ static uint64_t oldest_ms_of(struct shard *s, struct filter *f)
     struct run run = { .newest_ms = 0 };
     uint32_t   generation;
 
-    if (f->run_last) {
+    if (f->run_last && !f->has_copies) {
         struct runs_cursor c = runs_cursor_open(s, f);
 
         (void)!runs_cursor_next(&c, &run, &generation);
@@ -113,18 +114,18 @@ uint64_t backlog_filter_id(struct shard *s, struct view filter)
 bool backlog_of_filter(struct shard *s, uint64_t fid, struct filter_backlog *out)
 {
     struct filter *f = fid ? filters_find(&s->filters, fid) : NULL;
+    uint64_t       count = f && f->head > f->floor ? owed_message_count(s, f) : 0;
 
-    if (!f || f->head == f->floor)
+    if (count == 0)
         return false;
     *out = (struct filter_backlog){ .name = filter_name(f),
                                     .bytes = f->kept_bytes,
-                                    .messages =
-                                        filter_is_last_value(f) ? collection_message_count(s, f) : f->head - f->floor,
+                                    .messages = count,
                                     .oldest_ms = oldest_ms_of(s, f),
                                     .job_done_ms = f->is_collection ? collection_index_of(f)->done_ms : 0,
                                     .is_collection = f->is_collection,
                                     .is_read_here = f->watchers > 0,
-                                    .is_qos0 = !(filter_wants(f) & WANTS_QOS12) };
+                                    .is_qos0 = !(filter_wants(f) & (WANTS_QOS12 | WANTS_LEFT)) };
     return true;
 }
 

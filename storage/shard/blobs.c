@@ -303,6 +303,21 @@ void blobs_unlink_one(struct shard *s, const struct filter *f, uint64_t n)
     one_less(s, blob);
 }
 
+void blobs_unlink_range(struct shard *s, const struct filter *f, uint64_t first, uint64_t last)
+{
+    struct state_key  prefix = key_filter(TABLE_L, s->t, f->fid), from = key_l(s->t, f->fid, first);
+    struct rows_iter *it;
+    struct view       key, value;
+
+    if (!f->has_blobs || first > last)
+        return;
+    it = rows_iter_open(s->rows, state_key_view(&prefix));
+    rows_iter_seek(it, state_key_view(&from));
+    while (rows_iter_next(it, &key, &value) && key_l_n(key) <= last)
+        blobs_unlink_one(s, f, key_l_n(key));
+    rows_iter_close(it);
+}
+
 /* ---- retained ones ---- */
 
 struct retained_blob {

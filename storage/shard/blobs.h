@@ -63,6 +63,8 @@ void blobs_let_go(struct shard *s, const struct stored_message *m);
 /* The filter's newest message names it, until the floor has passed. */
 void blobs_link(struct shard *s, struct filter *f, const struct stored *m);
 void blobs_unlink(struct shard *s, struct filter *f);
+/* These messages have gone from above the floor. */
+void blobs_unlink_range(struct shard *s, const struct filter *f, uint64_t first, uint64_t last);
 /* Message n has gone from above the floor. */
 void blobs_unlink_one(struct shard *s, const struct filter *f, uint64_t n);
 /* The topic has another retained message; NULL: none. Whether they name blobs is seen here. */

@@ -341,6 +341,21 @@ bool idel_get(struct cursor *c, struct idel *d)
     return command_read_whole(c);
 }
 
+void ileave_put(struct buffer *b, const struct idel *row, bool has_left)
+{
+    command_put_kind(b, CMD_ILEAVE);
+    put_le(b, has_left, 1);
+    put_le(b, row->fid, 8);
+    put_le(b, row->client_shard, 2);
+    put_le(b, row->token, 8);
+}
+
+bool ileave_get(struct cursor *c, struct idel *row, bool *has_left)
+{
+    *has_left = read_u8(c) != 0;
+    return idel_get(c, row);
+}
+
 void floors_begin(struct buffer *b)
 {
     command_put_kind(b, CMD_FLOORS);
@@ -591,6 +606,8 @@ static bool is_of_readers(uint8_t kind)
 {
     switch (kind) {
     case CMD_IDEL:
+    case CMD_ILEAVE:
+    case CMD_COPYOUT:
     case CMD_FLOORS:
     case CMD_GDONE:
     case CMD_QFAIL:

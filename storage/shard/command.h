@@ -36,6 +36,8 @@ enum command_kind {
     CMD_QFAIL,
     CMD_SUPERSEDE,
     CMD_RELIMIT = 30, /* relimit.h; from cluster level 15 on */
+    CMD_ILEAVE,       /* all subscriptions of a client shard have unsubscribed; this and the next from feature level 18 on */
+    CMD_COPYOUT,      /* copies.h */
     CMD_LANES = 40,   /* the queues and marks of a federation peer (lane/lanes.h); from cluster level 11 on */
     CMD_PAD,          /* after a hole in the log; from cluster level 13 on */
     CMD_QUEUE = 62,   /* a command of storage/queue/queues.h, which writes this byte itself */
@@ -229,7 +231,9 @@ enum filter_wants {
     WANTS_CONDITIONS = 1 << 5,   /* ... and takes only messages whose User Properties pass */
     WANTS_STREAM = 1 << 6, /* of a subscription: it reads a stream, whose floor its cursors do not hold back */
     WANTS_SUSPENDED = 1 << 7, /* of a subscription: the access rules deny it. Earlier releases ignore the bit */
-    WANTS_LEFT = 1 << 4,         /* of a group's own row: nobody hands its messages out, it goes with its last member */
+    WANTS_LEFT =
+        1 << 4, /* of a group's own row: it has no dispatcher, and goes with its last member. Of a plain row: ILEAVE */
+    WANTS_UNREAD = WANTS_QOS0, /* beside WANTS_STREAM: table X has its cursors. From feature level 18 on */
 };
 
 /* answer.value: fid; answer.more: token8 head8. Both numbers are the command's place: raft index << 16 | position. */
@@ -254,6 +258,11 @@ struct idel {
 };
 void idel_put(struct buffer *b, const struct idel *d);
 MUST_USE bool idel_get(struct cursor *c, struct idel *d);
+
+/* The client shard's subscriptions to a plain filter only read what has waited for them. When that holds for all client shards, the
+ * filter takes no new message. The next IADD undoes it, and so does `has_left` = false. The token is checked as by IDEL. */
+void          ileave_put(struct buffer *b, const struct idel *row, bool has_left);
+MUST_USE bool ileave_get(struct cursor *c, struct idel *row, bool *has_left);
 
 struct floor_item {
     uint64_t fid;

@@ -1,11 +1,12 @@
 /* filter_rows.c - rows F and N: filters on disk, and who wants them. */
 #include "broker/lib/base/little_endian.h"
 #include "storage/shard/collection/collections.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/filters.h"
 #include "storage/shard/qos0.h"
 #include "storage/shard/shard_state.h"
 
-enum { FLAG_WIDE = 1 << 0, TRIMMED_BY_SHIFT = 1, TRIMMED_BY = 3, FLAG_COLLECTION = 1 << 3 };    /* F.flags */
+enum { FLAG_WIDE = 1 << 0, TRIMMED_BY_SHIFT = 1, TRIMMED_BY = 3, FLAG_COLLECTION = 1 << 3, FLAG_COPIES = 1 << 4 };    /* F.flags */
 
 /* ---- written ---- */
 
@@ -16,7 +17,7 @@ static void write_filter_row(struct shard *s, struct filter *f)
 
     put_le(v, f->kind, 1);
     put_le(v,
-           (f->wide ? FLAG_WIDE : 0u) | (f->is_collection ? FLAG_COLLECTION : 0u) |
+           (f->wide ? FLAG_WIDE : 0u) | (f->is_collection ? FLAG_COLLECTION : 0u) | (f->has_copies ? FLAG_COPIES : 0u) |
                (unsigned)f->trimmed_by << TRIMMED_BY_SHIFT,
            1);
     put_le(v, f->head, 8);
@@ -26,6 +27,8 @@ static void write_filter_row(struct shard *s, struct filter *f)
     put_le_view(v, filter_text(f), 2);
     if (f->is_collection)
         collection_index_put(f, v);
+    if (f->has_copies)
+        copies_put(&s->filters, f, v);
     qos0_put(&s->filters, f, v);
     shard_put(s, state_key_view(&key));
 }
@@ -102,7 +105,7 @@ static bool load_filter(struct shard *s, struct view key, struct view value)
     f->kept_bytes = bytes - less;
     f->trimmed_by = flags >> TRIMMED_BY_SHIFT & TRIMMED_BY;
     s->filters.kept_bytes += f->kept_bytes;
-    if (f->is_collection && !collection_index_get(f, &c))
+    if ((f->is_collection && !collection_index_get(f, &c)) || (flags & FLAG_COPIES && !copies_get(&s->filters, f, &c)))
         return shard_damaged(s, "F", f->fid);
     return qos0_get(&s->filters, f, &c) || shard_damaged(s, "F", f->fid);
 }

@@ -10,6 +10,7 @@
 #include "broker/lib/base/wide.h"
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/collection/collections.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/groups.h"
 #include "storage/shard/qos0.h"
 #include "storage/shard/shard_state.h"
@@ -190,6 +191,17 @@ static void remove_want(struct filter *f, struct want *w)
     }
 }
 
+bool filter_is_left(struct filter *f)
+{
+    const struct want *w = filter_wants_of(f);
+
+    for (uint16_t i = 0; i < f->want_count; i++) {
+        if (LIKELY(!(w[i].wants & WANTS_LEFT)))
+            return false;
+    }
+    return f->kind == KIND_PLAIN && f->want_count > 0;
+}
+
 uint8_t filter_wants(struct filter *f)
 {
     const struct want *w = filter_wants_of(f);
@@ -197,7 +209,7 @@ uint8_t filter_wants(struct filter *f)
 
     for (uint16_t i = 0; i < f->want_count; i++)
         wants |= w[i].wants;
-    return wants;
+    return filter_is_left(f) ? WANTS_LEFT : (uint8_t)(wants & ~WANTS_LEFT);
 }
 
 uint64_t filter_lowest_floor(struct filter *f)
@@ -233,22 +245,38 @@ uint32_t filter_max_len(struct filter *f)
  * that replicas agree wherever their bodies lie, the rest is shared out evenly.
  * Exact when nothing is left, or nothing has gone.
  */
-static uint64_t estimated_bytes(const struct filter *f, uint64_t rise)
+void filter_uncharge(struct shard *s, struct filter *f, uint64_t last)
 {
-    return wide_divide(wide_multiply(f->kept_bytes, rise), f->head - f->floor).quotient;
+    struct copies copies = copies_of(&s->filters, f);
+    uint64_t      bytes;
+
+    if (last <= copies.last)
+        return;
+    bytes =
+        wide_divide(wide_multiply(f->kept_bytes - copies.bytes, last - copies.last), f->head - copies.last).quotient;
+    f->kept_bytes -= bytes;
+    s->filters.kept_bytes -= bytes;
+}
+
+static void remove_copies(struct shard *s, struct filter *f, uint64_t floor)
+{
+    if (LIKELY(!f->has_copies))
+        return;
+    copies_remove(s, f, f->floor + 1, floor);
+    if (floor >= filter_dense_floor(&s->filters, f))
+        copies_forget(&s->filters, f);
 }
 
 uint64_t filter_raise_floor(struct shard *s, struct filter *f, uint64_t floor)
 {
     uint64_t old = f->floor;
-    uint64_t bytes, dropped;
+    uint64_t dropped;
 
     floor = min_u64(floor, f->head);
     if (floor <= f->floor)    /* I1 */
         return 0;
-    bytes = estimated_bytes(f, floor - old);
-    f->kept_bytes -= bytes;
-    s->filters.kept_bytes -= bytes;
+    filter_uncharge(s, f, floor);
+    remove_copies(s, f, floor);
     f->floor = floor;
     dropped = qos0_floor_rose(&s->filters, f, old);
     filters_touch(&s->filters, f);
@@ -407,6 +435,7 @@ void filter_remove(struct shard *s, struct filter *f)
         forget_collection(&s->filters, f);
     } else if (f->kind == KIND_SHARED && s->events.group_ending)
         s->events.group_ending(s->owner, s, f->fid);
+    remove_copies(s, f, f->head);
     s->filters.kept_bytes -= f->kept_bytes;
     s->filters.shared_count -= f->kind == KIND_SHARED;
     qos0_forget(&s->filters, f);
@@ -459,6 +488,30 @@ void filters_idel(struct shard *s, const struct apply_context *at, struct cursor
     rows_delete(s->rows, state_key_view(&key));
     filters_touch(&s->filters, f);
     (void)filter_raise_floor(s, f, filter_lowest_floor(f));    /* I2 */
+    if (filter_wants(f) != wanted_before)
+        filter_tell_wants(s, f);
+}
+
+void filters_ileave(struct shard *s, UNUSED const struct apply_context *at, struct cursor *body, struct answer *out)
+{
+    struct idel    row;
+    struct filter *f;
+    struct want   *w;
+    bool           has_left;
+    uint8_t        wanted_before;
+
+    if (!ileave_get(body, &row, &has_left)) {
+        out->status = ST_INVALID;
+        return;
+    }
+    f = filters_find(&s->filters, row.fid);
+    w = f && f->kind == KIND_PLAIN ? filter_find_want(f, row.client_shard) : nullptr;
+    if (!w || w->token != row.token)
+        return;
+    wanted_before = filter_wants(f);
+    w->wants = (uint8_t)((w->wants & ~WANTS_LEFT) | (has_left ? WANTS_LEFT : 0));
+    w->dirty = true;
+    filters_touch(&s->filters, f);
     if (filter_wants(f) != wanted_before)
         filter_tell_wants(s, f);
 }
@@ -557,6 +610,7 @@ void filters_fini(struct filters *fs)
 {
     match_fini(&fs->match);
     qos0_fini(fs);
+    copies_fini(fs);
     for (size_t i = 0; i < fs->by_fid.capacity; i++)
         if (fs->by_fid.slots[i])
             free_filter(fs, filter_table_at(&fs->by_fid, i));

@@ -39,7 +39,7 @@ struct filter {
     uint64_t     fid;
     uint64_t     head;            /* newest ordinal; 0: none yet */
     uint64_t     floor;
-    uint64_t     kept_bytes;      /* of the messages above the floor, as stored; estimated: filter_raise_floor() */
+    uint64_t     kept_bytes;      /* of the messages above the floor, as stored; estimated: filter_uncharge() */
     uint64_t     run_last;        /* n_last of the oldest I run; 0: no run */
     struct tail *tail;            /* index.h; NULL: empty */
     union {
@@ -57,6 +57,7 @@ struct filter {
     bool         has_blobs : 1;   /* a message above the floor names one: blobs.h */
     bool         touched : 1;     /* on the list of filters whose rows are older */
     bool         has_qos0 : 1;    /* marks in filters.qos0 */
+    bool         has_copies : 1;  /* copies.h */
     bool is_collection : 1; /* the index of a stream or queue: collection/collections.h */
     bool is_spread : 1; /* wide only because the placement is spread */
     char         text[];
@@ -70,6 +71,7 @@ struct filters {
     size_t              touched_count;
     size_t              touched_room;
     struct table        qos0;          /* qos0.h */
+    struct table        copies;        /* copies.h */
     uint64_t            kept_bytes;    /* of all */
     size_t              shared_count;  /* of them, those of shared groups */
     size_t              spread_count;  /* of them, those with is_spread */
@@ -97,7 +99,9 @@ static inline struct want *filter_wants_of(struct filter *f)
 
 /* NULL: that client shard does not want it. */
 struct want *filter_find_want(struct filter *f, uint16_t client_shard);
-/* Of all that want it, together: enum filter_wants. */
+/* Every subscription to this plain filter has unsubscribed, so it takes no new message. */
+bool filter_is_left(struct filter *f);
+/* Of all that want it, together: enum filter_wants. It is WANTS_LEFT alone only if filter_is_left(). */
 uint8_t filter_wants(struct filter *f);
 /* Nobody needs the ordinals up to this one. The floor is higher if a limit has raised it. */
 uint64_t filter_lowest_floor(struct filter *f);
@@ -117,6 +121,8 @@ void filter_tell_wants(struct shard *s, struct filter *f);
 void filters_touch(struct filters *fs, struct filter *f);
 /* Calls fn for each filter that was touched; none is any more. */
 void filters_take_touched(struct shard *s, void (*fn)(struct shard *s, struct filter *f, void *arg), void *arg);
+/* Takes the messages from the dense floor (copies.h) up to `last` out of kept_bytes. */
+void filter_uncharge(struct shard *s, struct filter *f, uint64_t last);
 /* F.floor = max(F.floor, min(floor, head)), and what lies below is reclaimed. Returns how many messages went by it. */
 uint64_t filter_raise_floor(struct shard *s, struct filter *f, uint64_t floor);
 /* N.floor = max(N.floor, min(n, head)); F.floor follows the lowest. */
@@ -130,6 +136,7 @@ void filters_tell_gone(struct shard *s);
 
 void filters_iadd(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 void filters_idel(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
+void filters_ileave(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 void filters_floors(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 void filters_trim(struct shard *s, const struct apply_context *at, struct cursor *body, struct answer *out);
 

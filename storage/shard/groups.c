@@ -6,6 +6,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "storage/shard/assignments.h"
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_db.h"
 
@@ -227,6 +228,7 @@ void group_mark_done(struct shard *s, struct filter *f, uint64_t n)
     load(s, f->fid, &g);
     mark(&g, n, n);
     remove_stragglers(s, f->fid, &g, n, n);
+    copies_remove(s, f, n, n);
     keep(s, f, &g);
 }
 
@@ -296,6 +298,7 @@ void groups_gdone(struct shard *s, const struct apply_context *at, struct cursor
         item.last = min_u64(item.last, f->head);
         mark(&g, item.first, item.last);
         remove_stragglers(s, f->fid, &g, item.first, item.last);
+        copies_remove(s, f, item.first, min_u64(item.last, g.base + GROUP_AHEAD));
         if (item.last > g.base + GROUP_AHEAD)
             out->status = ST_AGAIN;
         if (item.assigned)
@@ -319,6 +322,33 @@ static void unmark_stragglers(struct shard *s, uint64_t fid, struct group_row *g
             g->bits[bit / 8] &= (uint8_t) ~(1u << bit % 8);
         }
     }
+}
+
+uint64_t group_newest_passed(struct shard *s, const struct filter *f)
+{
+    struct group_row g;
+    uint64_t         n;
+
+    load(s, f->fid, &g);
+    for (n = g.base + g.len * 8u; !is_marked(&g, n); n--) {}
+    return n;
+}
+
+size_t group_list_open(struct shard *s, const struct filter *f, uint64_t first, uint64_t last, uint64_t *out,
+                       size_t most)
+{
+    struct group_row g;
+    size_t           count;
+
+    load(s, f->fid, &g);
+    skip_to(&g, f->floor);
+    count = shard_group_stragglers(s, f->fid, first, min_u64(last, g.base), out, most);
+    unmark_stragglers(s, f->fid, &g);
+    for (uint64_t n = max_u64(first, g.base + 1); n <= last && count < most; n++) {
+        if (!is_marked(&g, n))
+            out[count++] = n;
+    }
+    return count;
 }
 
 bool shard_group_state(struct shard *s, uint64_t fid, struct group_state *out)

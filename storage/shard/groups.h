@@ -30,3 +30,8 @@ void group_mark_done(struct shard *s, struct filter *f, uint64_t n);
 void group_floor_rose(struct shard *s, const struct filter *f);
 /* How many ordinals above the floor are done. */
 uint64_t group_done_above_floor(struct shard *s, const struct filter *f);
+/* The highest ordinal that is done or a straggler. */
+uint64_t group_newest_passed(struct shard *s, const struct filter *f);
+/* Writes the first `most` ordinals from `first` to `last` that are not done, and returns their number. */
+size_t group_list_open(struct shard *s, const struct filter *f, uint64_t first, uint64_t last, uint64_t *out,
+                       size_t most);

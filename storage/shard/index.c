@@ -8,6 +8,7 @@
 #include "storage/shard/bodies.h"
 #include "storage/shard/collection/annex.h"
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/delayed.h"
 #include "storage/shard/lane/lanes.h"
 #include "storage/shard/producers.h"
@@ -85,13 +86,13 @@ static uint64_t tail_first_n(const struct filter *f)
     return f->head + 1 - (f->tail ? f->tail->count : 0);
 }
 
-static void tail_drop_below(struct index *ix, struct filter *f)
+static void tail_drop_below(struct index *ix, struct filter *f, uint64_t floor)
 {
     uint64_t n = tail_first_n(f);
 
     if (!f->tail)
         return;
-    for (; f->tail->count > 0 && n <= f->floor; n++)
+    for (; f->tail->count > 0 && n <= floor; n++)
         tail_pop(ix, f->tail);
     if (f->tail->count == 0) {
         ix->tail_bytes -= tail_memory(f->tail);
@@ -102,8 +103,10 @@ static void tail_drop_below(struct index *ix, struct filter *f)
 
 void index_reclaim(struct shard *s, struct filter *f)
 {
-    tail_drop_below(&s->index, f);
-    if (f->run_last && f->floor >= f->run_last)
+    uint64_t floor = filter_dense_floor(&s->filters, f);
+
+    tail_drop_below(&s->index, f, floor);
+    if (f->run_last && floor >= f->run_last)
         runs_reclaim(s, f);
     blobs_unlink(s, f);
     if (f->is_collection)
@@ -113,7 +116,7 @@ void index_reclaim(struct shard *s, struct filter *f)
 void index_drop_filter(struct shard *s, struct filter *f)
 {
     f->floor = f->head;
-    tail_drop_below(&s->index, f);
+    tail_drop_below(&s->index, f, f->floor);
     if (f->run_last)
         runs_reclaim(s, f);
     blobs_unlink(s, f);
@@ -224,7 +227,7 @@ static bool takes(struct filter *f, const struct stored_message *m, struct view 
 {
     if (f->is_collection)
         return !(collection_index_of(f)->rules.flags & COLLECTION_DEAD_LETTERS);
-    if (served.len && is_served(f, served))
+    if (UNLIKELY(filter_is_left(f)) || (served.len && is_served(f, served)))
         return false;
     if (m->flags & STORED_QOS && m->flags & STORED_SERVED)
         return f->kind != KIND_PLAIN;
@@ -640,7 +643,7 @@ bool index_find(struct shard *s, struct filter *f, uint64_t from, struct shard_r
     uint64_t in_memory = index_first_in_memory(s, f);
 
     from = max_u64(from, f->floor + 1);
-    if (from >= in_memory)
+    if (from >= in_memory || from <= filter_dense_floor(&s->filters, f))
         return false;
     *out = (struct shard_reading){ .db = state_store_db(s->store), .fid = f->fid, .t = s->t };
     out->count = (uint16_t)runs_find(s, f, from, in_memory - 1, out->spans, ARRAY_LEN(out->spans));
@@ -665,8 +668,14 @@ uint64_t index_read(struct shard *s, struct filter *f, uint64_t from, size_t max
 {
     struct reader             r = { .next = max_u64(from, f->floor + 1), .max_bytes = max_bytes, .fn = fn, .arg = arg };
     const struct frozen_tail *frozen = find_frozen(&s->index, f->fid);
-    uint64_t                  in_memory = index_first_in_memory(s, f);
+    uint64_t                  in_memory = index_first_in_memory(s, f), dense_floor = filter_dense_floor(&s->filters, f);
 
+    if (r.next <= dense_floor) {
+        (void)last_values_read(s, f, r.next, SIZE_MAX, reader_take, &r);
+        if (r.stopped)
+            return r.next;
+        r.next = dense_floor + 1;
+    }
     if (r.next < in_memory && runs_read(s, f, r.next, in_memory - 1, reader_take, &r))
         r.next = in_memory;    /* also when the last of them are damaged */
     if (frozen)

@@ -7,7 +7,7 @@
  *           runs.h                            being written by     since the last
  *                                             the checkpoint       checkpoint
  *
- * Ordinals of a filter are dense: a gap is only below the floor (I3).
+ * Ordinals of a filter are dense: a gap is only below the floor, or among the copies of copies.h (I3).
  *
  * Threads  the state thread; the checkpoint thread reads frozen tails.
  */

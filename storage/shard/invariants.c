@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "storage/shard/collection/collections.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/shard_state.h"
 
 static bool floors_hold(struct filter *f)
@@ -52,18 +53,18 @@ static bool cover_runs(struct shard *s, const struct filter *f, struct coverage 
 static bool ordinals_hold(struct shard *s, struct filter *f, uint64_t *rows)
 {
     struct coverage c = { 0 };
-    uint64_t        in_tail = f->tail ? f->tail->count : 0;
+    uint64_t        in_tail = f->tail ? f->tail->count : 0, floor = filter_dense_floor(&s->filters, f);
 
     if (!cover_runs(s, f, &c))
         return false;
     *rows += c.rows;
-    if (c.oldest_last != f->run_last || (c.rows && c.oldest_last <= f->floor))
+    if (c.oldest_last != f->run_last || (c.rows && c.oldest_last <= floor))
         return false;
     if (filter_is_last_value(f))
         return c.rows == 0 && in_tail == 0 && collection_index_of(f)->values <= f->head - f->floor &&
                (collection_index_of(f)->values == 0) == (f->kept_bytes == 0);
     if (c.rows == 0)
-        return in_tail == f->head - f->floor;
+        return in_tail == f->head - floor;
     return c.next + in_tail == f->head + 1;
 }
 

@@ -2,6 +2,8 @@
 #include "storage/shard/limits.h"
 
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/copies.h"
+#include "storage/shard/owed.h"
 #include "storage/shard/qos0.h"
 #include "storage/shard/relimit.h"
 #include "storage/shard/shard_state.h"
@@ -160,15 +162,17 @@ void shard_add_sharing(const struct shard *s, struct sharing *sum)
 void limits_find_share(struct shard *s, uint64_t fid, double share, limits_trim_fn *fn, void *arg)
 {
     struct filter *f = filters_find(&s->filters, fid);
-    bool           has_gaps;
+    struct copies  rows; /* the messages that are rows, with gaps between their ordinals */
     uint64_t       count;
 
     if (!f)
         return;
-    has_gaps = filter_is_last_value(f);
-    count = has_gaps ? collection_message_count(s, f) : f->head - f->floor;
-    count = 1 + (uint64_t)((double)count * share);
-    fn(arg, &(struct trim_item){ .fid = fid, .n = has_gaps ? last_values_nth(s, f, count) : f->floor + count, .reason = TRIM_QUOTA });
+    rows = filter_is_last_value(f) ? (struct copies){ .last = f->head, .count = owed_message_count(s, f) } : copies_of(&s->filters, f);
+    count = 1 + (uint64_t)((double)(rows.count + f->head - rows.last) * share);
+    fn(arg,
+       &(struct trim_item){ .fid = fid,
+                            .n = count <= rows.count ? last_values_nth(s, f, count) : rows.last + count - rows.count,
+                            .reason = TRIM_QUOTA });
 }
 
 void limits_find_largest(struct shard *s, uint64_t bytes, limits_trim_fn *fn, void *arg)

@@ -9,6 +9,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/base/table.h"
 #include "storage/shard/client/client_shard.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/shard_checkpoint.h"
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_store.h"
@@ -59,15 +60,17 @@ static bool put_message(void *arg, uint64_t n, struct stored *m)
     return true;
 }
 
-/* Calls fn for the live messages of each filter, by ascending fid. */
+/* Calls fn for the live messages of each filter, by ascending fid. Copies are rows, and are left out. */
 static void each_message(struct message_walk *w, index_read_fn *fn)
 {
     size_t    count;
     uint64_t *fids = filters_sorted(&w->shard->filters, &count);
 
     for (size_t i = 0; i < count; i++) {
+        struct filter *f = filters_find(&w->shard->filters, fids[i]);
+
         w->fid = fids[i];
-        (void)index_read(w->shard, filters_find(&w->shard->filters, fids[i]), 0, SIZE_MAX, fn, w);
+        (void)index_read(w->shard, f, filter_dense_floor(&w->shard->filters, f) + 1, SIZE_MAX, fn, w);
     }
     free(fids);
 }
@@ -190,7 +193,8 @@ static void save_messages(struct shard *s, struct save_place *p, struct buffer *
 {
     struct filter      *f = filters_find(&s->filters, p->fids[p->fid]);
     struct message_walk w = { .shard = s, .out = out, .fid = f->fid };
-    uint64_t            next = index_read(s, f, p->n, p->enough - buffer_len(out), put_message, &w);
+    uint64_t            from = max_u64(p->n, filter_dense_floor(&s->filters, f) + 1);
+    uint64_t            next = index_read(s, f, from, p->enough - buffer_len(out), put_message, &w);
 
     if (next > f->head || next == p->n) {    /* the same again: what follows cannot be read */
         p->fid++;
@@ -462,7 +466,7 @@ static bool put_back(struct restoring *r, const struct saved_message *m)
     struct filter *f = filters_find(&s->filters, m->fid);
 
     if (r->fid != m->fid)
-        r->n = f ? f->floor : 0;
+        r->n = f ? filter_dense_floor(&s->filters, f) : 0;
     r->fid = m->fid;
     if (!f || m->n != r->n + 1 || m->n > f->head)
         return shard_damaged(s, "message", m->fid);

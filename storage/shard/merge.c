@@ -6,6 +6,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "storage/shard/bodies.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_store.h"
 
@@ -103,7 +104,7 @@ static void move_range(struct shard *s, const struct run_range *range)
     struct run           run = { 0 };
     uint32_t             generation;
 
-    if (!f || range->n_last <= f->floor)
+    if (!f || range->n_last <= filter_dense_floor(&s->filters, f))
         return;
     c = runs_cursor_from(s, f, range->n_first);
     while (run.n_last < range->n_last && runs_cursor_next(&c, &run, &generation))

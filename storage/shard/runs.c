@@ -6,6 +6,7 @@
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/mem.h"
 #include "storage/shard/bodies.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_store.h"
 
@@ -149,10 +150,12 @@ void runs_add(struct shard *s, struct filter *f, uint32_t generation, const stru
 
 void runs_move(struct shard *s, struct filter *f, struct run *run, uint32_t from, uint32_t into)
 {
+    uint64_t floor = filter_dense_floor(&s->filters, f);
+
     delete_run(s, f, from, run);
-    if (f->floor >= run->n_first) { /* what the floor has passed stays behind */
-        run->bytes = run->bytes * (run->n_last - f->floor) / (run->n_last + 1 - run->n_first);
-        run->n_first = f->floor + 1;
+    if (floor >= run->n_first) { /* what the floor has passed stays behind */
+        run->bytes = run->bytes * (run->n_last - floor) / (run->n_last + 1 - run->n_first);
+        run->n_first = floor + 1;
     }
     runs_add(s, f, into, run);
 }
@@ -189,7 +192,7 @@ void runs_reclaim(struct shard *s, struct filter *f)
 
     f->run_last = 0;
     while (runs_cursor_next(&c, &run, &generation)) {
-        if (run.n_last > f->floor) {
+        if (run.n_last > filter_dense_floor(&s->filters, f)) {
             note_if_oldest(f, generation, &run);
             break;
         }
@@ -328,7 +331,7 @@ bool runs_find_ordinal(struct shard *s, const struct filter *f, uint64_t n, stru
 bool runs_find_time(struct shard *s, const struct filter *f, uint64_t from, uint64_t to, uint64_t time_ms,
                     struct body_span *out)
 {
-    uint64_t low = from, high = to;
+    uint64_t low = max_u64(from, filter_dense_floor(&s->filters, f) + 1), high = to;
     bool     found = false;
 
     while (low <= high) {

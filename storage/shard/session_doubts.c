@@ -98,7 +98,7 @@ bool shard_serves_subscription(struct shard *s, uint64_t fid, uint16_t client_sh
     struct filter     *f = filters_find(&s->filters, fid);
     const struct want *w = f ? filter_find_want(f, client_shard) : NULL;
 
-    return w && !(wants & WANTS_QOS12 & ~w->wants);
+    return w && !(wants & WANTS_QOS12 & ~w->wants) && !(w->wants & WANTS_LEFT);
 }
 
 bool shard_has_given_sid(struct shard *s, uint64_t sid)

@@ -12,6 +12,7 @@
 #include "storage/shard/client/client_shard.h"
 #include "storage/shard/collection/last_values.h"
 #include "storage/shard/command_outline.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/delayed.h"
 #include "storage/shard/groups.h"
 #include "storage/shard/lane/lanes.h"
@@ -102,6 +103,8 @@ static apply_fn *const rules[CMD_CLAIM] = {
     [CMD_PUB] = index_pub,
     [CMD_IADD] = filters_iadd,
     [CMD_IDEL] = filters_idel,
+    [CMD_ILEAVE] = filters_ileave,
+    [CMD_COPYOUT] = copies_copyout,
     [CMD_FLOORS] = filters_floors,
     [CMD_TRIM] = filters_trim,
     [CMD_RELIMIT] = relimit_apply,
@@ -415,7 +418,7 @@ bool shard_some_wants(const struct shard *s, size_t *at, unsigned max,
         const struct want *w = f ? filter_wants_of(f) : NULL;
 
         for (unsigned i = 0; f && i < f->want_count; i++)
-            fn(arg, &(struct wanted_filter){ f->fid, w[i].token, w[i].floor, w[i].client_shard });
+            fn(arg, &(struct wanted_filter){ f->fid, w[i].token, w[i].floor, w[i].client_shard, w[i].wants & WANTS_LEFT });
         seen += f != NULL;
     }
     if (*at < filters->capacity)

@@ -129,6 +129,7 @@ struct wanted_filter {
     uint64_t token;           /* what a removal must carry */
     uint64_t floor;           /* the client shard needs nothing up to here */
     uint16_t client_shard;
+    bool     has_left;        /* ILEAVE */
 };
 
 /* Calls fn for who wants a filter, of up to `max` filters from *at on, a place in no order. False: that were all, and *at

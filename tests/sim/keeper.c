@@ -133,10 +133,10 @@ static bool is_orphan(struct clients *all, uint16_t t, uint64_t fid, uint16_t cl
 {
     struct site *leader =
         client_shard <= all->cluster->groups ? site_leading(all->nodes, all->node_count, client_shard) : NULL;
-    uint64_t     reported;
 
     return leader &&
-           !client_reads(shard_client(machine_inner_shard(leader->replicas[client_shard].machine)), t, fid, &reported);
+           client_readers(shard_client(machine_inner_shard(leader->replicas[client_shard].machine)), t, fid).state ==
+               READERS_NONE;
 }
 
 static void audited(struct connection *c, struct errand *e)

@@ -11,6 +11,8 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/mqtt/topic.h"
+#include "broker/store/durable_store.h"
+#include "broker/store/node_state.h"
 
 /* All nodes together, unless the path names one. */
 static bool is_of_one(const struct call *c)
@@ -105,6 +107,14 @@ void api_monitor_current(struct call *c)
                               json_integer(json_integer_value(json_object_get(o, "subscriptions")) -
                                            json_integer_value(json_object_get(o, "subscriptions_durable"))));
     reply_json(c, 200, o);
+}
+
+void api_stored_bytes(struct call *c)
+{
+    const struct durable_store *disk = c->broker->state->disk;
+
+    reply_json(c, 200, json_pack("{s:I, s:I}", "retained", (json_int_t)durable_store_retained_bytes(disk), "files",
+                                 (json_int_t)durable_store_file_bytes(disk)));
 }
 
 void api_monitor_backlogs(struct call *c)

@@ -173,6 +173,7 @@ static bool is_acceptable(struct call *c, const struct collection *made, bool is
 /* Takes over `made` and `why`. */
 static void store(struct call *c, struct collection *made, bool is_new, struct buffer *why)
 {
+    collection_fit_to_level(c->broker, made);
     if (is_acceptable(c, made, is_new, why) && is_stored(c, made, is_new))
         reply_json(c, 200, collection_to_json(made));
     collection_unref(made);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
+#include "broker/core/durable/backlog_holder.h"
 #include "broker/core/durable/drops/stored_cursor.h"
 #include "broker/core/durable/durable.h"
 #include "broker/core/durable/offline_watch.h"
@@ -431,6 +432,7 @@ json_t *backlogs_list(struct broker *broker)
             (void)json_object_set_new(row, "connected", json_boolean(x->offline_holders == 0));
         if (x->client_id && x->offline_holders > 1)
             (void)json_object_set_new(row, "other_offline_clients", json_integer(x->offline_holders - 1));
+        backlog_holder_describe(row);
         (void)json_array_append_new(list, row);
     }
     (void)pthread_mutex_unlock(&b->lock);

@@ -39,5 +39,5 @@ void backlogs_make_room(struct backlogs *b, bool isolates,
 /* It has made room within the last minute. */
 bool backlogs_have_made_room(const struct backlogs *b);
 
-/* A new array, largest first, of { filter, bytes, messages, age_s, [clientid, connected], [other_offline_clients] }. */
+/* A new array, largest first, of { filter, bytes, messages, age_s, [clientid, connected], [other_offline_clients], [holder], freed_by }. */
 json_t *backlogs_list(struct broker *broker);

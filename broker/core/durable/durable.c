@@ -6,6 +6,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/delayed/delayed_fire.h"
 #include "broker/core/durable/backlogs.h"
+#include "broker/core/durable/copy_out.h"
 #include "broker/core/durable/drops/ended_backlog.h"
 #include "broker/core/durable/drops/offline_drops.h"
 #include "broker/core/durable/drops/trimmed.h"
@@ -302,6 +303,7 @@ void durable_tick(struct worker *w)
     durable_begin_floors(w);
     delayed_fire_tick(w);
     durable_limits_tick(w);
+    copy_out_tick(w);
     offline_drops_tick(w->broker->durable->offline_drops, w);
     trimmed_tick(w->broker->durable->trimmed);
     durable_away_tick(w);

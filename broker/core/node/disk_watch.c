@@ -72,30 +72,26 @@ bool disk_is_filling(struct disk_account account, uint64_t waiting_bytes, uint64
 
 static void describe_backlogs(const json_t *backlogs, struct buffer *out)
 {
-    const char *first_client = NULL;
-    bool        is_first_shared = false;
+    const json_t *first = json_array_get(backlogs, 0);
 
     for (size_t i = 0; i < json_array_size(backlogs); i++) {
         const json_t *row = json_array_get(backlogs, i);
-        const char   *filter = json_string_value(json_object_get(row, "filter"));
+        const char   *name =
+            json_string_value(json_object_get(row, json_object_get(row, "holder") ? "holder" : "filter"));
         const char   *client = json_string_value(json_object_get(row, "clientid"));
         long long     others = json_integer_value(json_object_get(row, "other_offline_clients"));
 
-        buffer_printf(out, "%s%.80s", i == 0 ? ". Largest backlogs: " : ", ", filter ? filter : "");
+        buffer_printf(out, "%s%.80s", i == 0 ? ". Largest backlogs: " : ", ", name ? name : "");
         if (client)
             buffer_printf(out, " of client %.80s", client);
         if (others > 0)
             buffer_printf(out, " and at least %lld more", others);
         buffer_printf(out, " (%lld MB)", (long long)json_integer_value(json_object_get(row, "bytes")) / MIB);
-        if (i == 0) {
-            first_client = client;
-            is_first_shared = others > 0;
-        }
     }
-    if (is_first_shared)
+    if (json_object_get(first, "other_offline_clients"))
         buffer_printf(out, ". The first stays until `ctl clients kick` has ended each of its sessions");
-    else if (first_client)
-        buffer_printf(out, ". `ctl clients kick %.80s` deletes the first", first_client);
+    else if (json_object_get(first, "clientid") || json_object_get(first, "holder"))
+        buffer_printf(out, ". `%.300s` deletes the first", json_string_value(json_object_get(first, "freed_by")));
     buffer_printf(out, ". `ctl data backlogs` lists them");
 }
 

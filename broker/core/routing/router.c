@@ -362,10 +362,25 @@ static bool has_remote_filter(const struct worker *w, const struct message *m)
     return d && durable_remote_filters(d, message_topic(m)).count > 0;
 }
 
+/* filter_entry_slots(), without the log's interest if all its readers have unsubscribed. */
+static uint64_t slots_with_receivers(struct filter_entry *e)
+{
+    constexpr uint64_t          GLOBAL = 1ull << TOPIC_SLOT_GLOBAL;
+    uint64_t                    slots = filter_entry_slots(e);
+    uint32_t                    count = 0;
+    struct topic_member *const *members = slots & GLOBAL ? filter_entry_members(e, TOPIC_SLOT_GLOBAL, &count) : nullptr;
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (LIKELY(!log_interest_is_left(members[i])))
+            return slots;
+    }
+    return slots & ~GLOBAL;
+}
+
 /* The publisher's own subscriptions are on this worker. Those of other workers cannot be examined, and count. */
 static bool entry_has_subscriber(const struct worker *w, struct filter_entry *e, const struct message *m)
 {
-    uint64_t                    slots = filter_entry_slots(e), own = 1ull << w->index;
+    uint64_t                    slots = slots_with_receivers(e), own = 1ull << w->index;
     uint32_t                    count;
     struct topic_member *const *members;
 
@@ -375,7 +390,8 @@ static bool entry_has_subscriber(const struct worker *w, struct filter_entry *e,
     for (uint32_t i = 0; i < count; i++) {
         struct subscription *sub = CONTAINER_OF(members[i], struct subscription, member);
 
-        if (!(subscription_options(sub).no_local && is_publisher(sub->session, m)))
+        if (!subscription_options(sub).is_draining &&
+            !(subscription_options(sub).no_local && is_publisher(sub->session, m)))
             return true;
     }
     return false;
@@ -466,7 +482,7 @@ static unsigned deliver_here(struct worker *w, struct message *m, const struct g
     if (sheds)
         deliver_without_surplus(w, route, m);
     for (uint32_t i = 0; i < route->count; i++) {
-        uint64_t here = filter_entry_slots(route->entries[i]);
+        uint64_t here = slots_with_receivers(route->entries[i]);
 
         slots |= here;
         matched += here != 0;

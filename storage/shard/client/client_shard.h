@@ -158,8 +158,20 @@ unsigned client_each_expired(struct client_shard *cs, unsigned max,
                              void (*fn)(void *arg, struct view client_id, const struct session_row *row), void *arg);
 bool client_has_expired(struct client_shard *cs, uint64_t sid);
 
-/* Has it a subscription that reads this index? Then *reported is the floor it has told of, by the answer to a FLOORTICK. */
-bool client_reads(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t *reported);
+/* The numbers are on the wire. */
+enum readers_state : uint8_t { READERS_NONE, READERS_SUBSCRIBED, READERS_LEFT /* all of them have unsubscribed */ };
+
+/* What the subscriptions of a client shard are owed of one index: the ordinals up to `left_until` and those above `read_until`. With
+ * more than 16 subscriptions, each bound may include up to 1,023 further ordinals. */
+struct index_readers {
+    enum readers_state state;
+    bool               has_left;   /* at least one has unsubscribed */
+    uint64_t           token;      /* of the newest IADD that a subscription has stored */
+    uint64_t           reported;   /* the floor that a FLOORTICK has told of; of a stream, the lowest cursor */
+    uint64_t           left_until; /* the last ordinal that waits for an unsubscribed reader; 0: none does */
+    uint64_t           read_until; /* the lowest cursor of the subscribed readers; 0 without one */
+};
+struct index_readers client_readers(struct client_shard *cs, uint16_t t, uint64_t fid);
 /* A subscription is known not to have completed ordinal `n` of this index. With more than 16 subscriptions, one that is less
  * than 1,024 ordinals behind may be missed. */
 bool client_has_reader_below(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t n);

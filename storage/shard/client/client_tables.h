@@ -112,8 +112,10 @@ bool subscriptions_remove_some(struct client_shard *cs, uint64_t sid, struct ans
 void subscription_retained_done(struct client_shard *cs, uint64_t sid, const struct cursor_name *name);
 void subscription_retained_at(struct client_shard *cs, uint64_t sid, const struct cursor_name *name, uint64_t at);
 void subscription_set_suspended(struct client_shard *cs, uint64_t sid, const struct cursor_name *name, bool is_set);
-/* Does the subscription still read that index at that place? */
-bool subscription_reads(struct client_shard *cs, uint64_t sid, const struct cursor_name *name);
+/* Does the subscription still read that index at that place? *reader lacks the base. */
+struct index_reader;
+bool subscription_reads(struct client_shard *cs, uint64_t sid, const struct cursor_name *name,
+                        struct index_reader *reader);
 
 /* ---- cursors.c ---- */
 
@@ -145,21 +147,26 @@ struct view   progress_counters(struct cursor items);
 
 /* ---- interest.c ---- */
 
-struct interest_change {
+/* A subscription in one index. */
+struct index_reader {
     uint16_t t;
     uint64_t fid;
     uint64_t sid;
     uint64_t base;
-    uint64_t token;
+    uint64_t last_owed; /* SKIP_OPEN while it is subscribed */
     uint8_t  wants;
 };
-/* One subscriber more. Returns the base it starts from: no lower than what has been reported. */
-uint64_t interest_add(struct client_shard *cs, const struct interest_change *change);
-/* A subscriber is there again, with a newer token. */
-void interest_renew(struct client_shard *cs, const struct interest_change *change);
-void interest_move(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t sid, uint64_t from, uint64_t to);
+/* Table X lacks the readers of streams that have subscribed below feature level 18. The next four ignore those. */
+static inline bool interest_counts(const struct index_reader *r)
+{
+    return !(r->wants & WANTS_STREAM) || r->wants & WANTS_UNREAD;
+}
+/* One reader more. Returns the base it starts from: no lower than what has been reported. */
+uint64_t interest_add(struct client_shard *cs, const struct index_reader *r, uint64_t token);
+/* A reader is there again, with a newer token. */
+void interest_renew(struct client_shard *cs, const struct index_reader *r, uint64_t token);
+void interest_move(struct client_shard *cs, const struct index_reader *r, uint64_t new_base);
 /* One less; the last frees the filter: appended to `freed` unless that is NULL. */
-void interest_remove(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t sid, uint64_t base,
-                     struct buffer *freed);
+void interest_remove(struct client_shard *cs, const struct index_reader *r, struct buffer *freed);
 void interest_close(struct client_shard *cs);
 void apply_floortick(struct client_shard *cs, struct cursor *body, struct answer *out);

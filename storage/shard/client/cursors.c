@@ -103,20 +103,21 @@ static bool change_cursor(struct client_shard *cs, uint64_t sid, const struct cu
     struct state_key key = key_subscription(TABLE_V, cs->shard, sid, name->hash, name->collision);
     struct buffer    room, changed;
     struct view      value;
-    uint64_t         from = 0, to = 0;
+    struct index_reader reader;
+    uint64_t         to = 0;
     bool             ok = true;
 
-    if (!subscription_reads(cs, sid, name))
+    if (!subscription_reads(cs, sid, name, &reader))
         return true;
     buffer_init(&room);
     buffer_init(&changed);
     if (rows_get(cs->rows, state_key_view(&key), &room, &value)) {
-        ok = change_one(&changed, row_open(value), name->place, fn, arg, &from, &to);
+        ok = change_one(&changed, row_open(value), name->place, fn, arg, &reader.base, &to);
         if (ok)
             row_put(cs, &key, &changed);
     }
-    if (ok && to != from)
-        interest_move(cs, name->t, name->fid, sid, from, to);
+    if (ok && to != reader.base)
+        interest_move(cs, &reader, to);
     buffer_fini(&changed);
     buffer_fini(&room);
     return ok;

@@ -3,6 +3,8 @@
 
 #define HAS_LIST (UINT32_C(1) << 31)
 
+constexpr uint16_t MARK_SHARD = UINT16_MAX;
+
 void skip_range_put(struct buffer *list, struct skip_range range)
 {
     assert(range.first <= range.last);
@@ -23,6 +25,23 @@ bool skip_range_next(struct view *rest, struct skip_range *out)
     out->last = read_le(&c, 8);
     *rest = view_skip(*rest, SKIP_RANGE_BYTES);
     return true;
+}
+
+void skip_ranges_put_mark(struct buffer *list)
+{
+    skip_range_put(list, (struct skip_range){ .t = MARK_SHARD });
+}
+
+uint64_t skip_ranges_last_owed(struct view list, uint16_t t)
+{
+    struct skip_range range = { 0 };
+    uint64_t          last = SKIP_OPEN;
+
+    while (skip_range_next(&list, &range)) {
+        if (range.t == t && range.last == SKIP_OPEN)
+            last = range.first - 1;
+    }
+    return range.t == MARK_SHARD ? last : SKIP_OPEN;
 }
 
 bool skip_ranges_are_open(struct view list)

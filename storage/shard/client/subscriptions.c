@@ -61,7 +61,13 @@ void place_get(struct cursor *c, uint16_t *t, uint64_t *fid)
     *fid = read_le(c, 8);
 }
 
-bool subscription_reads(struct client_shard *cs, uint64_t sid, const struct cursor_name *name)
+static struct index_reader reader_of(uint64_t sid, uint8_t wants, struct view skips, uint16_t t, uint64_t fid)
+{
+    return (struct index_reader){ .t = t, .fid = fid, .sid = sid, .last_owed = skip_ranges_last_owed(skips, t), .wants = wants };
+}
+
+bool subscription_reads(struct client_shard *cs, uint64_t sid, const struct cursor_name *name,
+                        struct index_reader *reader)
 {
     struct state_key key = key_subscription(TABLE_U, cs->shard, sid, name->hash, name->collision);
     struct buffer    room;
@@ -76,6 +82,7 @@ bool subscription_reads(struct client_shard *cs, uint64_t sid, const struct curs
         (void)read_bytes(&u.places, name->place * (size_t)PLACE_LEN);
         if (name->place < u.place_count)
             place_get(&u.places, &t, &fid);
+        *reader = reader_of(sid, u.wants, u.skips, t, fid);
     }
     buffer_fini(&room);
     return fid != 0 && fid == name->fid && t == name->t;
@@ -119,8 +126,7 @@ static struct subscription_name subscription_find(struct client_shard *cs, uint6
 /* ---- a subscription with its cursors, out of the rows ---- */
 
 struct loaded_place {
-    uint16_t             t;
-    uint64_t             fid;
+    struct index_reader  reader;
     struct loaded_cursor cursor;
 };
 
@@ -147,8 +153,10 @@ static void load_cursors(struct client_shard *cs, const struct subscription_name
     if (rows_get(cs->rows, state_key_view(&key), &room, &value)) {
         struct cursor in = row_open(value);
 
-        for (unsigned i = 0; i < s->place_count; i++)
+        for (unsigned i = 0; i < s->place_count; i++) {
             s->places[i].cursor = cursor_read(&in);
+            s->places[i].reader.base = s->places[i].cursor.base;
+        }
     }
     buffer_fini(&room);
 }
@@ -169,8 +177,13 @@ static struct loaded_subscription subscription_load(struct client_shard *cs, con
         s.since_ms = u.since_ms;
         s.place_count = u.place_count;
         s.places = new_places(s.place_count);
-        for (unsigned i = 0; i < s.place_count; i++)
-            place_get(&u.places, &s.places[i].t, &s.places[i].fid);
+        for (unsigned i = 0; i < s.place_count; i++) {
+            uint16_t t;
+            uint64_t fid;
+
+            place_get(&u.places, &t, &fid);
+            s.places[i].reader = reader_of(name->sid, u.wants, u.skips, t, fid);
+        }
         row_check(&u.places);
         load_cursors(cs, name, &s);
     }
@@ -199,8 +212,8 @@ static void subscription_store(struct client_shard *cs, const struct subscriptio
     if (item->wants & WANTS_CONDITIONS)
         put_le_view(&u, item->conditions, 2);
     for (unsigned i = 0; i < s->place_count; i++) {
-        put_le(&u, s->places[i].t, 2);
-        put_le(&u, s->places[i].fid, 8);
+        put_le(&u, s->places[i].reader.t, 2);
+        put_le(&u, s->places[i].reader.fid, 8);
         cursor_write(&v, &s->places[i].cursor);
     }
     if (item->wants & WANTS_RETAINED) {
@@ -213,41 +226,45 @@ static void subscription_store(struct client_shard *cs, const struct subscriptio
     buffer_fini(&u);
 }
 
-static void leave(struct client_shard *cs, uint64_t sid, const struct loaded_place *p, struct buffer *freed)
-{
-    interest_remove(cs, p->t, p->fid, sid, p->cursor.base, freed);
-}
-
 /* ---- SUBC ---- */
 
-/* A place both have keeps its cursor: options only are replaced (§7.4). Others come and go. */
-static void take_places(struct client_shard *cs, uint64_t sid, uint8_t wants, struct cursor *body,
+/* The cursor stays (§7.4). The new reader comes first, so that the X row stays too. */
+static void keep_place(struct client_shard *cs, struct loaded_place *to, const struct loaded_place *old, uint64_t token)
+{
+    to->cursor = old->cursor;
+    to->reader.base = old->reader.base;
+    if (to->reader.last_owed == old->reader.last_owed &&
+        interest_counts(&to->reader) == interest_counts(&old->reader)) {
+        interest_renew(cs, &to->reader, token);
+        return;
+    }
+    (void)interest_add(cs, &to->reader, token);
+    interest_remove(cs, &old->reader, nullptr);
+}
+
+/* A place that both have is kept. Others come and go. */
+static void take_places(struct client_shard *cs, uint64_t sid, const struct subc_item *item, struct cursor *body,
                         struct loaded_subscription *s, const struct loaded_subscription *old, struct buffer *freed)
 {
     unsigned o = 0;
 
     for (unsigned i = 0; i < s->place_count; i++) {
-        struct loaded_place   *to = &s->places[i];
-        struct interest_change x = { .sid = sid, .wants = wants };
-        struct sub_place       p;
+        struct loaded_place *to = &s->places[i];
+        struct sub_place     p;
 
         if (!sub_place_get(body, &p))
             state_db_fatal("read a command that was whole", ST_CORRUPT);
-        while (o < old->place_count && old->places[o].t < p.t)
-            leave(cs, sid, &old->places[o++], freed);
-        x.t = to->t = p.t;
-        x.fid = to->fid = p.fid;
-        x.token = p.token;
-        x.base = p.start;
-        if (o < old->place_count && old->places[o].t == p.t && old->places[o].fid == p.fid) {
-            to->cursor = old->places[o++].cursor;
-            interest_renew(cs, &x);
-        } else {
-            to->cursor.base = wants & WANTS_STREAM ? p.start : interest_add(cs, &x); /* a stream has no X row */
-        }
+        while (o < old->place_count && old->places[o].reader.t < p.t)
+            interest_remove(cs, &old->places[o++].reader, freed);
+        to->reader = reader_of(sid, item->wants, item->skips, p.t, p.fid);
+        to->reader.base = p.start;
+        if (o < old->place_count && old->places[o].reader.t == p.t && old->places[o].reader.fid == p.fid)
+            keep_place(cs, to, &old->places[o++], p.token);
+        else
+            to->cursor.base = interest_add(cs, &to->reader, p.token);
     }
     while (o < old->place_count)
-        leave(cs, sid, &old->places[o++], freed);
+        interest_remove(cs, &old->places[o++].reader, freed);
 }
 
 static void answer_subscription(struct buffer *more, const struct subscription_name *name,
@@ -284,7 +301,7 @@ static bool subscribe_one(struct subscribing *job, const struct subc_item *item,
     if (name.collision > UINT8_MAX)
         return false;
     s.places = new_places(s.place_count);
-    take_places(job->cs, job->sid, item->wants, body, &s, &old, &job->freed);
+    take_places(job->cs, job->sid, item, body, &s, &old, &job->freed);
     subscription_store(job->cs, &name, item, &s);
     job->added += !name.exists;
     job->in_memory |= (item->wants & WANTS_PRESENCE) != 0;
@@ -410,7 +427,7 @@ static unsigned subscription_remove(struct client_shard *cs, const struct subscr
     struct state_key           v_key = key_of(cs, TABLE_V, name);
 
     for (unsigned i = 0; i < s.place_count; i++)
-        leave(cs, name->sid, &s.places[i], freed);
+        interest_remove(cs, &s.places[i].reader, freed);
     rows_delete(cs->rows, state_key_view(&u_key));
     rows_delete(cs->rows, state_key_view(&v_key));
     free(s.places);

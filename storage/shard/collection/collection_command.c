@@ -15,6 +15,16 @@ struct view collection_text_filter(struct view text)
     return skip_level(skip_level(text));
 }
 
+struct view collection_text_name(struct view text)
+{
+    struct view filter = collection_text_filter(text), name = skip_level(text);
+
+    name.len = min_size(view_find(name, '/'), name.len);
+    if (view_starts_with(name, VIEW(QUEUE_GROUP_PREFIX)))
+        name = view_skip(name, strlen(QUEUE_GROUP_PREFIX));
+    return name.len > 0 ? name : (struct view){ filter.p - 1, filter.len + 1 };
+}
+
 void collection_dead_text(struct buffer *out, struct view queue_text)
 {
     buffer_append_view(out, VIEW(STREAM_PREFIX));
@@ -39,7 +49,7 @@ bool collection_rules_get(struct cursor *c, struct collection_rules *r)
     r->max_count = read_le(c, 8);
     r->max_bytes = read_le(c, 8);
     r->retention_ms = read_le(c, 8);
-    if (r->id == 0 || r->max_count == 0 || r->flags >= COLLECTION_DEAD_LETTERS << 1)
+    if (r->id == 0 || r->max_count == 0 || r->flags >= COLLECTION_KEEPS_UNREAD << 1)
         return command_refuse(c);
     return !cursor_failed(c);
 }

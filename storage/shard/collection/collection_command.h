@@ -19,6 +19,8 @@
 
 /* The text of an index, or of a subscription to a stream, without its first two levels. */
 struct view collection_text_filter(struct view text);
+/* The name of the stream or queue that has this index. */
+struct view collection_text_name(struct view text);
 /* Appends the text of a queue's dead letters. */
 void collection_dead_text(struct buffer *out, struct view queue_text);
 
@@ -26,6 +28,8 @@ enum collection_flags {
     COLLECTION_LAST_VALUE = 1 << 0,
     COLLECTION_COMPUTED_KEY = 1 << 1, /* its key is not the client ID (annex.h) */
     COLLECTION_DEAD_LETTERS = 1 << 2, /* set by the shard */
+    COLLECTION_KEEPS_UNREAD =
+        1 << 3, /* a stream's retention spares what a durable reader has not read; from feature level 18 on */
 };
 
 struct collection_rules {

@@ -4,6 +4,7 @@
 #include "storage/shard/bodies.h"
 #include "storage/shard/collection/annex.h"
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/owed.h"
 #include "storage/shard/shard_state.h"
 #include "storage/state/state_store.h"
 
@@ -66,7 +67,7 @@ bool shard_collection_figures(struct shard *s, uint64_t id, bool dead_letters, s
 
         if (x->rules.id != id || dead_letters != ((x->rules.flags & COLLECTION_DEAD_LETTERS) != 0))
             continue;
-        count = collection_message_count(s, f);
+        count = owed_message_count(s, f);
         *out = (struct collection_figures){ .fid = f->fid,
                                             .floor = f->floor,
                                             .head = f->head,
@@ -122,6 +123,8 @@ static uint64_t retention_of(struct filter *f, const struct retention_caps *caps
 
     if (r->flags & COLLECTION_LAST_VALUE)
         return r->retention_ms;
+    if (r->flags & COLLECTION_KEEPS_UNREAD) /* its own retention needs the cursors of its readers */
+        return caps->stream_ms;
     return min_u64(r->retention_ms,
                    f->kind == KIND_SHARED || r->flags & COLLECTION_DEAD_LETTERS ? caps->queue_ms : caps->stream_ms);
 }
@@ -140,7 +143,8 @@ static void look_at(struct shard *s, struct filter *f, uint64_t before_ms, limit
     } else {
         uint64_t in_memory = index_first_in_memory(s, f);
 
-        if (!filter_is_last_value(f) && next < in_memory) /* runs that are old as a whole are not read */
+        if (!filter_is_last_value(f) && !f->has_copies &&
+            next < in_memory) /* runs that are old as a whole are not read */
             next = runs_find_time(s, f, next, in_memory - 1, before_ms, &young) ? young.from : in_memory;
         next = read_any(s, f, next, LOOK_BYTES, is_old, &before_us);
     }

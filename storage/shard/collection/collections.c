@@ -5,7 +5,9 @@
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/collection/annex.h"
 #include "storage/shard/collection/last_values.h"
+#include "storage/shard/copies.h"
 #include "storage/shard/groups.h"
+#include "storage/shard/owed.h"
 #include "storage/shard/shard_state.h"
 
 enum { CLOCK_LEAD_MAX_MS = 1000 }; /* of a publisher's node over the entry: one wrong clock must not move all later stamps */
@@ -24,13 +26,6 @@ struct filter *collection_index_find(const struct shard *s, uint64_t id)
             return f;
     }
     return NULL;
-}
-
-uint64_t collection_message_count(struct shard *s, struct filter *f)
-{
-    if (filter_is_last_value(f))
-        return collection_index_of(f)->values;
-    return f->head - f->floor - (f->kind == KIND_SHARED ? group_done_above_floor(s, f) : 0);
 }
 
 /* ---- rows ---- */
@@ -82,7 +77,7 @@ void collection_delete_rows(struct shard *s, struct filter *f)
 void collection_trim(struct shard *s, struct filter *f, uint64_t n, enum trim_reason why)
 {
     bool     is_queue = f->kind == KIND_SHARED || is_dead_letters(f);
-    uint64_t before = collection_message_count(s, f);
+    uint64_t before = owed_message_count(s, f);
     uint64_t lost;
 
     if ((is_queue || why == TRIM_QUOTA) && n > f->floor && s->events.dropping)
@@ -91,7 +86,7 @@ void collection_trim(struct shard *s, struct filter *f, uint64_t n, enum trim_re
         last_values_trim(s, f, n);
     else
         (void)filter_raise_floor(s, f, n);
-    lost = before - collection_message_count(s, f);
+    lost = before - owed_message_count(s, f);
     if (lost == 0)
         return;
     f->trimmed_by = (uint8_t)why;
@@ -110,11 +105,11 @@ static uint64_t excess(struct shard *s, struct filter *f)
 
     if (LIKELY(f->head - f->floor <= r->max_count && f->kept_bytes <= r->max_bytes))
         return 0;
-    count = collection_message_count(s, f);
+    count = owed_message_count(s, f);
     if (count <= 1)
         return 0;
     if (f->kept_bytes > r->max_bytes) {
-        uint64_t each = f->kept_bytes / (filter_is_last_value(f) ? count : f->head - f->floor) + 1;
+        uint64_t each = f->kept_bytes / (filter_is_last_value(f) ? count : filter_held_count(&s->filters, f)) + 1;
 
         over = (f->kept_bytes - r->max_bytes + each - 1) / each;
     }

@@ -43,8 +43,6 @@ static inline bool filter_is_last_value(struct filter *f)
 
 /* The stream's or queue's own index, not its dead letters. NULL: there is none. */
 struct filter *collection_index_find(const struct shard *s, uint64_t id);
-/* How many messages a reader could still get. */
-uint64_t collection_message_count(struct shard *s, struct filter *f);
 
 /* ---- commands ---- */
 

@@ -41,6 +41,21 @@ static struct value_row parse_value(struct view value)
     return row;
 }
 
+void last_values_put_row(struct shard *s, const struct filter *f, uint64_t n, struct key_digest key,
+                         const struct stored *m)
+{
+    struct stored_message form = stored_form(m);
+    struct state_key      row = key_ordinal(TABLE_VALUE, s->t, f->fid, n);
+    struct buffer        *v = shard_value(s);
+
+    put_le(v, key.high, 8);
+    put_le(v, key.low, 8);
+    put_le(v, stored_weight(m), 8);
+    put_le(v, m->seq, 8);
+    stored_message_put(v, &form);
+    rows_insert(s->rows, state_key_view(&row), buffer_view(v));
+}
+
 struct key_row {
     uint64_t n;
     uint64_t origin_us;
@@ -249,15 +264,8 @@ void last_values_append(struct shard *s, struct filter *f, const struct stored *
     struct annex             a = annex_of(form.sender);
     struct view              text = annex_key(&a, x->rules.id, x->rules.flags & COLLECTION_COMPUTED_KEY);
     struct key_digest        d = text.p ? key_digest_of(text) : (struct key_digest){ 0 };
-    struct state_key         key = key_ordinal(TABLE_VALUE, s->t, f->fid, f->head);
-    struct buffer           *v = shard_value(s);
 
-    put_le(v, d.high, 8);
-    put_le(v, d.low, 8);
-    put_le(v, stored_weight(m), 8);
-    put_le(v, m->seq, 8);
-    stored_message_put(v, &form);
-    rows_insert(s->rows, state_key_view(&key), buffer_view(v));
+    last_values_put_row(s, f, f->head, d, m);
     x->values++;
     if (text.p)
         replace_key(s, f, d, (struct key_row){ f->head, a.origin_us, stored_weight(m) });

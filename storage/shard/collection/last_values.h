@@ -15,6 +15,9 @@
 #include "storage/shard/collection/collections.h"
 #include "storage/shard/index.h"
 
+/* Only the row of TABLE_VALUE, which copies.h uses too. */
+void last_values_put_row(struct shard *s, const struct filter *f, uint64_t n, struct key_digest key,
+                         const struct stored *m);
 /* Message f->head. */
 void last_values_append(struct shard *s, struct filter *f, const struct stored *m);
 /* Whether the index has a message with the same key and a later origin stamp. */

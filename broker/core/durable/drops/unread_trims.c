@@ -52,7 +52,7 @@ void unread_trims_note(const struct durable *d, struct shard *s, uint64_t fid, u
     to = min_u64(to, head);
     if (name.kind == KIND_SHARED)
         group_backlog_report_trim(d, s, fid, from, to, why);
-    else if (cluster_leads(d->cluster, shard_group(s)) && wants & WANTS_QOS12 &&
+    else if (cluster_leads(d->cluster, shard_group(s)) && wants & (WANTS_QOS12 | WANTS_LEFT) &&
              !harmless_trims_cover(shard_group(s), fid, from, to))
         watch_trim(
             (struct trim){ .fid = fid, .after = floor, .to = to, .later_to = to, .why = why, .shard = shard_group(s) });

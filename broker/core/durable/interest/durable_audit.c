@@ -9,12 +9,16 @@
  * removal names the add it means, so it never meets a subscription that is just
  * being made. While the volume is short of space, all shards are compared each second, and a filter goes after five.
  *
+ * A row N whose readers have all unsubscribed is marked with ILEAVE after five seconds, and a wrong mark is taken back.
+ *
  * On the same way round, filters whose clients have gone take less room again;
  * and a topic shard that missed how far all have read is told once more: a crash
  * between FLOORTICK and FLOORS would make it keep messages that everybody has.
  *
  * Where a client shard is on another node, that one is asked: a list of filters, answered with nine bytes for each.
  */
+#include "broker/core/durable/interest/durable_audit.h"
+
 #include <stdlib.h>
 
 #include "broker/core/broker.h"
@@ -22,6 +26,7 @@
 #include "broker/core/durable/interest/interest_far.h"
 #include "broker/core/durable/interest/log_interest.h"
 #include "broker/core/durable/session/session_far.h"
+#include "broker/core/durable/stream/stream_worker.h"
 #include "broker/core/routing/shared_sub.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
@@ -55,6 +60,8 @@ struct orphan {
     uint16_t t;
     uint16_t client_shard;
     bool     due;
+    bool     has_left;      /* as its row says */
+    bool     may_go;        /* it has had no reader, rather than a wrong `has_left` */
 };
 
 /* Filters that a client shard elsewhere wants, of topic shard audit.t. */
@@ -125,24 +132,27 @@ static void tell_again(struct audit *a, const struct wanted_filter *w, uint64_t 
 }
 
 /* reported: the floor that the client shard has told of. */
-static void judge(struct audit *a, const struct wanted_filter *w, bool has_reader, uint64_t reported)
+static void judge(struct audit *a, const struct wanted_filter *w, enum readers_state readers, uint64_t reported)
 {
     struct orphan *o = find(a, w->fid, w->client_shard);
-    bool           is_hurried = a->is_hurried && w->client_shard < a->durable->placement.shards;
+    bool           is_of_clients = w->client_shard < a->durable->placement.shards;
+    bool           is_hurried = is_of_clients && (a->is_hurried || readers != READERS_NONE);
+    struct orphan  found = { .fid = w->fid, .token = w->token, .since_ms = a->now_ms, .t = a->t, .client_shard = w->client_shard };
 
-    if (has_reader) {
+    if (reported > w->floor)
+        tell_again(a, w, reported);
+    if (readers == (is_of_clients && w->has_left ? READERS_LEFT : READERS_SUBSCRIBED)) {
         if (o)
             *o = a->orphans[--a->count];
-        if (reported > w->floor)
-            tell_again(a, w, reported);
-        return;
-    }
-    if (!o && a->count < ORPHANS_MAX)
-        a->orphans[a->count++] = (struct orphan){ w->fid, w->token, a->now_ms, a->t, w->client_shard, false };
-    else if (o && o->token != w->token)    /* added again: somebody is subscribing */
-        *o = (struct orphan){ w->fid, w->token, a->now_ms, a->t, w->client_shard, false };
-    else if (o)
+    } else if (o && o->token == w->token) {
         o->due = a->now_ms - o->since_ms >= (is_hurried ? HURRIED_ORPHAN_MS : ORPHAN_MS);
+        o->has_left = w->has_left;
+        o->may_go = readers == READERS_NONE;
+    } else if (o) { /* added again: somebody is subscribing */
+        *o = found;
+    } else if (a->count < ORPHANS_MAX) {
+        a->orphans[a->count++] = found;
+    }
 }
 
 static void readers_told(struct far_question *question, struct worker *w);
@@ -191,20 +201,19 @@ static void compare(void *arg, const struct wanted_filter *w)
 {
     struct audit   *a = arg;
     struct durable *d = a->durable;
-    uint64_t        reported = 0;
-    bool            has_reader;
+    struct index_readers readers;
 
     if (w->client_shard >= d->placement.shards) {    /* a group or a queue wants it for itself */
         if (!d->membership)    /* ... whose members may be on other nodes: group_leave.h */
-            judge(a, w, has_members(d->shards[a->t], w->fid), 0);
+            judge(a, w, has_members(d->shards[a->t], w->fid) ? READERS_SUBSCRIBED : READERS_NONE, 0);
         return;
     }
     if (!durable_has(d, w->client_shard)) {
         ask_elsewhere(a, w);
         return;
     }
-    has_reader = client_reads(shard_client(d->shards[w->client_shard]), a->t, w->fid, &reported);
-    judge(a, w, has_reader, reported);
+    readers = client_readers(shard_client(d->shards[w->client_shard]), a->t, w->fid);
+    judge(a, w, readers.state, readers.reported);
 }
 
 /* On the state thread of a node that has the client shard. */
@@ -215,10 +224,10 @@ void session_answer_readers(struct far_asked *a, struct cursor *c)
     while (cursor_left(c) > 0) {
         uint16_t t = (uint16_t)read_le(c, 2);
         uint64_t fid = read_le(c, 8);
-        uint64_t reported = 0;
+        struct index_readers readers = client_readers(cs, t, fid);
 
-        put_le(&a->answer, !cursor_failed(c) && client_reads(cs, t, fid, &reported), 1);
-        put_le(&a->answer, reported, 8);
+        put_le(&a->answer, readers.state, 1);
+        put_le(&a->answer, readers.reported, 8);
     }
 }
 
@@ -268,9 +277,9 @@ static void readers_told(struct far_question *question, struct worker *w)
 
     (void)w;
     for (unsigned i = 0; i < q->count && cursor_left(&c) > 0; i++) {
-        bool has_reader = read_le(&c, 1) != 0;
+        enum readers_state state = read_u8(&c);
 
-        judge(a, &q->filters[i], has_reader, read_le(&c, 8));
+        judge(a, &q->filters[i], state, read_le(&c, 8));
     }
     buffer_fini(&question->bytes);
     free(q->filters);
@@ -324,9 +333,12 @@ static void propose_floors(struct audit *a, struct worker *w)
  * proposed to the client shard, and who has applied it is asked once more.
  */
 struct farewell {
-    struct durable_request clock;
+    struct stream_timer    timer;
+    struct durable_request request; /* the CLOCK, and later the ILEAVE */
     struct far_question    question;
     struct orphan          orphan;
+    void (*done)(void *arg); /* may be NULL */
+    void *arg;
 };
 
 static void remove_filter(struct worker *w, const struct orphan *o)
@@ -338,42 +350,102 @@ static void remove_filter(struct worker *w, const struct orphan *o)
     durable_propose(w, r);
 }
 
-static void farewell_told(struct far_question *q, struct worker *w)
+static struct farewell *farewell_new(const struct orphan *o)
 {
-    struct farewell *f = CONTAINER_OF(q, struct farewell, question);
-    struct cursor    c = cursor_of(far_answered(q));
-    bool             has_reader = read_le(&c, 1) != 0;
+    struct farewell *f = mem_zalloc(sizeof(*f));
 
-    if (!cursor_failed(&c) && !has_reader && w->durable)
-        remove_filter(w, &f->orphan);
-    buffer_fini(&q->bytes);
+    f->orphan = *o;
+    return f;
+}
+
+static void end_farewell(struct farewell *f)
+{
+    if (f->done)
+        f->done(f->arg);
     free(f);
 }
 
-static void clock_applied(struct durable_request *request, struct worker *w)
+static void ileave_applied(struct durable_request *request, UNUSED struct worker *w)
 {
-    struct farewell *f = CONTAINER_OF(request, struct farewell, clock);
-    bool             is_new = request->proposal.status == ST_OK;
-
     durable_request_fini(request);
-    if (!is_new) {    /* it is found again */
-        free(f);
+    end_farewell(CONTAINER_OF(request, struct farewell, request));
+}
+
+static void farewell_told(struct far_question *q, struct worker *w)
+{
+    struct farewell     *f = CONTAINER_OF(q, struct farewell, question);
+    const struct orphan *o = &f->orphan;
+    struct cursor        c = cursor_of(far_answered(q));
+    enum readers_state   readers = read_u8(&c);
+    bool                 is_known = !cursor_failed(&c) && w->durable, has_left = readers != READERS_SUBSCRIBED;
+
+    buffer_fini(&q->bytes);
+    if (is_known && o->may_go && readers == READERS_NONE) {
+        remove_filter(w, o);
+    } else if (is_known && has_left != o->has_left) {
+        durable_request_init(&f->request, o->t, ileave_applied);
+        ileave_put(durable_command(&f->request), &(struct idel){ o->fid, o->client_shard, o->token }, has_left);
+        durable_propose(w, &f->request);
         return;
     }
+    end_farewell(f);
+}
+
+static void ask_once_more(struct worker *w, struct farewell *f)
+{
     session_ask_begin(&f->question, f->orphan.client_shard, ASK_READERS, farewell_told);
     put_le(&f->question.bytes, f->orphan.t, 2);
     put_le(&f->question.bytes, f->orphan.fid, 8);
     far_ask(w, &f->question);
 }
 
-static void take_leave(struct worker *w, const struct orphan *o)
+static void clock_applied(struct durable_request *request, struct worker *w)
 {
-    struct farewell *f = mem_zalloc(sizeof(*f));
+    struct farewell *f = CONTAINER_OF(request, struct farewell, request);
+    bool             is_new = request->proposal.status == ST_OK;
 
-    f->orphan = *o;
-    durable_request_init(&f->clock, o->client_shard, clock_applied);
-    clock_put(durable_command(&f->clock));
-    durable_propose(w, &f->clock);
+    durable_request_fini(request);
+    if (is_new)
+        ask_once_more(w, f);
+    else /* it is found again */
+        end_farewell(f);
+}
+
+static void take_leave(struct worker *w, struct farewell *f)
+{
+    durable_request_init(&f->request, f->orphan.client_shard, clock_applied);
+    clock_put(durable_command(&f->request));
+    durable_propose(w, &f->request);
+}
+
+static void on_subscribers_settled(struct stream_timer *timer, struct worker *w)
+{
+    struct farewell *f = CONTAINER_OF(timer, struct farewell, timer);
+
+    if (stream_worker_of(w))
+        take_leave(w, f);
+    else
+        end_farewell(f);
+}
+
+/* A SUBSCRIBE with an older token must have its SUBC applied before the readers are counted, or else repeat its IADD. */
+bool durable_audit_unsubscribed(struct worker *w, uint16_t client_shard, const struct sub_place *place,
+                                void (*done)(void *arg), void *arg)
+{
+    const struct durable *d = w->broker->durable;
+    struct farewell      *f;
+
+    if (place->token == 0 || !stream_worker_of(w))
+        return false;
+    f = farewell_new(&(struct orphan){ .fid = place->fid, .token = place->token, .t = place->t, .client_shard = client_shard });
+    if (d->membership || atomic_load_explicit(&d->subscribing[client_shard], memory_order_acquire) > 0) {
+        stream_timer_start(&f->timer, w, HURRIED_ORPHAN_MS, on_subscribers_settled);
+        return false;
+    }
+    f->done = done;
+    f->arg = arg;
+    ask_once_more(w, f);
+    return true;
 }
 
 static void remove_orphans(struct audit *a, struct worker *w)
@@ -384,7 +456,7 @@ static void remove_orphans(struct audit *a, struct worker *w)
         if (!o.due)
             continue;
         if (o.client_shard < a->durable->placement.shards)
-            take_leave(w, &o);
+            take_leave(w, farewell_new(&o));
         else
             remove_filter(w, &o);
         a->orphans[i--] = a->orphans[--a->count];

@@ -6,12 +6,12 @@
 #include "broker/lib/base/metrics.h"
 #include "storage/shard/command.h"
 
-enum { ACKNOWLEDGES = 1, READER = 2 };
+enum { ACKNOWLEDGES = 1, LEFT = 2, READER = 4 };
 
 /* The shard stands in the member's spare bytes. */
 struct log_interest {
     struct topic_member member;
-    atomic_uint         readers;    /* READER for each; + ACKNOWLEDGES: some want QoS 1 and 2 */
+    atomic_uint         readers;    /* READER for each; + ACKNOWLEDGES: some want QoS 1 and 2; + LEFT: all have unsubscribed */
     atomic_uint         here;
 };
 
@@ -174,10 +174,9 @@ void log_interest_here(struct topic_index *index, uint16_t shard, struct view fi
 
 void log_interest_change(struct log_interest *x, uint8_t wants)
 {
-    if (wants & WANTS_QOS12)
-        atomic_fetch_or_explicit(&x->readers, ACKNOWLEDGES, memory_order_relaxed);
-    else
-        atomic_fetch_and_explicit(&x->readers, ~(unsigned)ACKNOWLEDGES, memory_order_relaxed);
+    unsigned flags = wants & WANTS_QOS12 ? ACKNOWLEDGES : wants == WANTS_LEFT ? LEFT : 0;
+
+    atomic_store_explicit(&x->readers, log_interest_readers(x) * READER | flags, memory_order_relaxed);
 }
 
 /* A reader may have come before its filter was here, where this replica was behind in one group and not in the other; it is
@@ -187,7 +186,7 @@ void log_interest_read(struct log_interest *x, int by)
     unsigned  now = atomic_load_explicit(&x->readers, memory_order_relaxed);
     long long readers = (long long)(now / READER) + by;
 
-    atomic_store_explicit(&x->readers, (readers > 0 ? (unsigned)readers * READER : 0) | (now & ACKNOWLEDGES),
+    atomic_store_explicit(&x->readers, (readers > 0 ? (unsigned)readers * READER : 0) | (now % READER),
                           memory_order_relaxed);
 }
 
@@ -218,7 +217,7 @@ static struct topic_member *settle(struct topic_member *m, bool alone, void *arg
     if (s->wide || is_quiet(m) || m->spare[0] != GLOBAL_LOG_INTEREST)
         return m;
     readers = atomic_load_explicit(&x->readers, memory_order_relaxed);
-    if (readers / READER != 1 || atomic_load_explicit(&x->here, memory_order_relaxed) > 0)
+    if (readers / READER != 1 || readers & LEFT || atomic_load_explicit(&x->here, memory_order_relaxed) > 0)
         return m;
     s->left = x;
     return &quiet[readers & ACKNOWLEDGES].member;
@@ -262,10 +261,16 @@ bool log_interest_acknowledges(const struct topic_member *m)
     return atomic_load_explicit(&interest_of(m)->readers, memory_order_relaxed) & ACKNOWLEDGES;
 }
 
+bool log_interest_is_left(const struct topic_member *m)
+{
+    return m->spare[0] == GLOBAL_LOG_INTEREST &&
+           atomic_load_explicit(&interest_of(m)->readers, memory_order_relaxed) & LEFT;
+}
+
 uint32_t log_interest_away(const struct topic_member *m)
 {
     uint32_t readers = atomic_load_explicit(&interest_of(m)->readers, memory_order_relaxed) / READER;
     uint32_t here = atomic_load_explicit(&interest_of(m)->here, memory_order_relaxed);
 
-    return readers > here ? readers - here : 0;    /* each is counted on its own thread */
+    return readers > here && !log_interest_is_left(m) ? readers - here : 0;    /* each is counted on its own thread */
 }

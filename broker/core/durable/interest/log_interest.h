@@ -62,3 +62,5 @@ bool log_interest_has_group(struct topic_index *index, struct view filter, uint6
 /* Of the two in the middle: does somebody want QoS 1 and 2? Of the first of them: how many subscriptions are away? */
 bool log_interest_acknowledges(const struct topic_member *m);
 uint32_t log_interest_away(const struct topic_member *m);
+/* Of any member of the GLOBAL slot: it is a filter whose readers have all unsubscribed, and so no receiver. */
+bool log_interest_is_left(const struct topic_member *m);

@@ -10,6 +10,7 @@
 #include "broker/lib/base/os/disk_failure.h"
 #include "broker/store/durable_store.h"
 #include "cluster/consensus/cluster.h"
+#include "storage/shard/client/skip_ranges.h"
 #include "storage/shard/receipts.h"
 #include "storage/shard/session_doubts.h"
 #include "storage/shard/shard.h"
@@ -71,7 +72,7 @@ static void check_subscription(void *repair, struct subscription_row *row)
 
     if (row->wants & WANTS_STREAM)
         return;
-    for (unsigned i = 0; r->has_doubts && i < row->place_count; i++) {
+    for (unsigned i = 0; r->has_doubts && !skip_ranges_are_open(row->skips) && i < row->place_count; i++) {
         uint16_t t;
         uint64_t fid;
 

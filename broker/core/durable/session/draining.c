@@ -7,10 +7,13 @@
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/interest/durable_audit.h"
 #include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/session/session.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/mem.h"
+#include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "storage/shard/client/skip_ranges.h"
 
 enum { CLOSED_RANGES_MAX = 1024 }; /* beyond them, the client also gets what was published while it had unsubscribed */
@@ -23,6 +26,7 @@ struct drain_job {
     durable_subscribed_fn  *done; /* may be NULL */
     void                   *arg;
     unsigned                waiting;
+    unsigned                marked_count; /* of places, if table X counts it as unsubscribed; else 0 */
     struct sub_place        places[]; /* of each cursor; `start` is the last ordinal that the client is owed */
 };
 
@@ -145,12 +149,24 @@ void draining_check(struct durable_sub *sub)
 
 /* ---- the beginning ---- */
 
-static void on_ranges_stored(struct durable_request *request, UNUSED struct worker *w)
+static void on_index_left(void *drain_job)
 {
-    bool is_stored = durable_applied(request);
+    struct drain_job *job = drain_job;
+
+    if (--job->waiting == 0)
+        finish_job(job, true);
+}
+
+static void on_ranges_stored(struct durable_request *request, struct worker *w)
+{
+    struct drain_job *job = CONTAINER_OF(request, struct drain_job, subc);
+    bool              is_stored = durable_applied(request);
 
     durable_request_fini(request);
-    finish_job(CONTAINER_OF(request, struct drain_job, subc), is_stored);
+    for (unsigned i = 0; is_stored && i < job->marked_count; i++)
+        job->waiting += durable_audit_unsubscribed(w, job->ds->shard, &job->places[i], on_index_left, job);
+    if (job->waiting == 0)
+        finish_job(job, is_stored);
 }
 
 /* The SUBC also gives the rows the tokens of the IADDs, without which the filter would outlive its last reader. */
@@ -163,8 +179,15 @@ static void open_ranges(struct drain_job *job)
         return;
     }
     for (unsigned i = 0; i < sub->cursor_count; i++) {
-        skip_range_put(&sub->skips, (struct skip_range){ job->places[i].t, job->places[i].start + 1, SKIP_OPEN });
+        uint64_t first =
+            max_u64(job->places[i].start + 1, sub->cursors[i].next); /* some may have been sent meanwhile */
+
+        skip_range_put(&sub->skips, (struct skip_range){ job->places[i].t, first, SKIP_OPEN });
         job->places[i].start = sub->cursors[i].base;
+    }
+    if (node_state_all_know(job->ds->worker->broker->state, LINK_FEATURE_0_9)) {
+        skip_ranges_put_mark(&sub->skips);
+        job->marked_count = sub->cursor_count;
     }
     durable_request_init(&job->subc, job->ds->shard, on_ranges_stored);
     durable_put_subscription(&job->subc, sub, job->places);

@@ -2,9 +2,10 @@
 /*
  * draining.h - UNSUBSCRIBE ends a durable subscription's new messages, not those that wait.
  *
- *   IADD in each shard: its head ‖ ─► SUBC with open skip ranges ‖ ─► UNSUBACK ... all below them is acknowledged ─► UNSUB
+ *   IADD in each shard: its head ‖ ─► SUBC with open skip ranges ‖ ─► ILEAVE ─► UNSUBACK ... all below them is acknowledged ─► UNSUB
  *
- * Until then the subscription stays in the session with `is_draining`, so the access rules go on judging it. If nothing waits, the
+ * Until then the subscription stays in the session with `is_draining`, so the access rules go on judging it. A filter that
+ * has no other subscription stores nothing new (durable_audit.h). If nothing waits, the
  * UNSUB precedes the UNSUBACK. A SUBSCRIBE to the same filter takes the cursors over and closes the ranges (skip_ranges.h).
  *
  * Threads    the session's worker.

@@ -28,6 +28,8 @@
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/topic.h"
+#include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 
 enum {
     SUBC_ROWS = 500,       /* in one command (I16), */
@@ -497,9 +499,9 @@ static bool is_looked_at(const struct durable_session *ds, bool in_group, const 
     return o->exclusive || (in_group && !ds->worker->broker->durable->membership);
 }
 
-static void take_stream_places(struct job_item *it, const struct durable_wish *wish)
+static void take_stream_places(const struct worker *w, struct job_item *it, const struct durable_wish *wish)
 {
-    it->wants |= WANTS_STREAM;
+    it->wants |= WANTS_STREAM | (node_state_all_know(w->broker->state, LINK_FEATURE_0_9) ? WANTS_UNREAD : 0);
     it->place_count = wish->stream_count;
     it->places = mem_alloc(it->place_count * sizeof(*it->places));
     memcpy(it->places, wish->stream, it->place_count * sizeof(*it->places));
@@ -548,7 +550,7 @@ void durable_subscribe(struct session *s, const struct durable_wish *wishes, uns
         it->wants |= wishes[i].options->qos > 0 ? WANTS_QOS12 : 0;    /* QoS 0 is kept while nobody is here to take it */
         it->is_shared = topic_filter_is_shared(f);
         if (wishes[i].stream) {
-            take_stream_places(it, &wishes[i]);
+            take_stream_places(s->worker, it, &wishes[i]);
             continue;
         }
         if (wishes[i].options->state == SUBSCRIPTION_EXPIRED) {

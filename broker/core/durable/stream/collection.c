@@ -11,6 +11,7 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
 #include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 #include "conf/settings/conf.h"
 
@@ -128,6 +129,14 @@ static void put_key(struct buffer *key, const struct collection *c)
 {
     buffer_append(key, &key_letters[c->kind], 1);
     buffer_append_view(key, c->name);
+}
+
+void collection_fit_to_level(const struct broker *b, struct collection *c)
+{
+    if (!c || node_state_all_know(b->state, LINK_FEATURE_0_9))
+        return;
+    c->gives_way = false;
+    c->rules.flags &= (uint8_t)~COLLECTION_KEEPS_UNREAD;
 }
 
 struct tables_request *collection_put_request(const struct collection *c, bool is_new)

@@ -83,6 +83,8 @@ MUST_USE struct collection *collection_automatic(const struct conf *conf, enum c
 json_t *collection_auto_create_json(const struct conf *conf, enum collection_kind kind, bool is_lastvalue);
 /* Adds a CONF_INVALID for each auto_create setting that cannot be used. */
 void collections_find_invalid(const struct conf *conf, struct conf_report *report);
+/* For a new revision, before it is stored: takes back what nodes below feature level 18 cannot read. NULL does nothing. */
+void collection_fit_to_level(const struct broker *b, struct collection *c);
 /* How long it keeps a message, with the limit of the settings. */
 uint64_t collection_retention_ms(const struct collection *c, const struct conf *conf);
 

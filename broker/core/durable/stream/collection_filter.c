@@ -27,7 +27,6 @@
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/store/node_state.h"
-#include "cluster/link/links.h"
 #include "cluster/tables/tables.h"
 
 #define OLD_STREAM_PREFIX "$s/"
@@ -320,12 +319,15 @@ static void finish_creation(struct provision *p, struct worker *w, enum status s
 {
     struct collection *c = collection_find_text(w->broker, p->wanted->text);
     struct log_context creator = { .client_id = view_of(p->client_id), .username = view_of(p->username) };
+    uint64_t           retention_ms = collection_retention_ms(p->wanted, w->conf);
 
     end_creation(p);
     if (st == ST_OK)
-        log_warn(&creator, "collection_created kind=%s name=\"%s\" filter=\"%s\" last_value=%d by=subscription",
+        log_warn(&creator,
+                 "collection_created kind=%s name=\"%s\" filter=\"%s\" last_value=%d by=subscription retention_s=%lld",
                  collection_kind_name(p->wanted->kind), p->wanted->name.p, p->wanted->filter.p,
-                 (p->wanted->rules.flags & COLLECTION_LAST_VALUE) != 0);
+                 (p->wanted->rules.flags & COLLECTION_LAST_VALUE) != 0,
+                 retention_ms == UINT64_MAX ? -1 : (long long)(retention_ms / 1000));
     if (!c && st == ST_LIMIT)
         log_share_used_up(p);
     if (c)
@@ -376,8 +378,7 @@ void collection_filter_provide(struct session *s, const struct asked_collection 
                              .username =
                                  s->connection ? mem_strndup(client_info_shown_name(s->connection->client)) : NULL };
     node_init(&p->link);
-    if (p->wanted && !node_state_all_know(w->broker->state, LINK_FEATURE_0_9))
-        p->wanted->gives_way = false;
+    collection_fit_to_level(w->broker, p->wanted);
     if (c)
         ensure(p, w, c);
     else if (p->wanted && begin_creation(w, p))

@@ -19,6 +19,7 @@
     "message.flags.dup message.headers.username message.headers.peerhost message.headers.peername "                    \
     "message.headers.client_attrs.* message.headers.properties.*"
 #define GIVES_WAY_FIELD "gives_way" /* only in rows and exports, from feature level 18 on */
+#define KEEPS_UNREAD_FIELD "keeps_unread" /* only if true, from feature level 18 on */
 #define COMMON_FIELDS "name topic_filter is_lastvalue key_expression data_retention_period limits "
 #define VERBATIM_QUEUE_FIELDS                                                                                           \
     "consumer_max_inactive ping_interval local_max_inflight busy_session_retry_interval stream_max_buffer_size "       \
@@ -27,7 +28,7 @@
 enum { NAME_MAX_BYTES = 255, FILTER_MAX_BYTES = 4096, DAY_MS = 24 * 60 * 60 * 1000, WEEK_MS = 7 * DAY_MS };
 
 static const char *const known_fields[COLLECTION_KINDS] = {
-    [COLLECTION_STREAM] = COMMON_FIELDS "read_max_unacked",
+    [COLLECTION_STREAM] = COMMON_FIELDS "read_max_unacked " KEEPS_UNREAD_FIELD,
     [COLLECTION_QUEUE] = COMMON_FIELDS "dispatch_strategy max_redeliveries redispatch_interval " VERBATIM_QUEUE_FIELDS,
 };
 
@@ -191,6 +192,9 @@ static bool read_limits(struct collection *c, const json_t *fields, struct buffe
         !read_amount(limits, "max_shard_message_bytes", conf_bytes_read, &r->max_bytes, why) ||
         !read_amount(fields, "data_retention_period", conf_duration_read, &r->retention_ms, why))
         return false;
+    if (json_is_true(json_object_get(fields, KEEPS_UNREAD_FIELD)) && r->retention_ms == WEEK_MS &&
+        default_retention_ms(c) == WEEK_MS)
+        r->flags |= COLLECTION_KEEPS_UNREAD; /* a client that changes only the retention sends the field back */
     if (r->max_bytes == 0)
         return refuse(why, "max_shard_message_bytes", "must be above 0");
     return r->retention_ms > 0 || refuse(why, "data_retention_period", "must be above 0");
@@ -285,6 +289,8 @@ struct collection *collection_from_request(const struct conf *conf, enum collect
         if (!old)
             (void)json_object_update_missing_new(all, json_pack("{s:b}", "is_lastvalue", true));
     }
+    if (kind == COLLECTION_STREAM && !json_object_get(all, "data_retention_period"))
+        (void)json_object_update_missing_new(all, json_pack("{s:b}", KEEPS_UNREAD_FIELD, true));
     c = old ? collection_revised(old, all, why) : collection_from_json(kind, all, why);
     json_decref(all);
     return c;
@@ -304,6 +310,8 @@ json_t *collection_to_json(const struct collection *c)
 
     if (c->kind == COLLECTION_STREAM) {
         (void)json_object_set_new(o, "read_max_unacked", count_json(c->read_max_unacked));
+        if (c->rules.flags & COLLECTION_KEEPS_UNREAD)
+            (void)json_object_set_new(o, KEEPS_UNREAD_FIELD, json_true());
         return o;
     }
     (void)json_object_set_new(o, "dispatch_strategy", json_string(strategies[c->strategy]));
@@ -419,6 +427,7 @@ json_t *collection_auto_create_json(const struct conf *conf, enum collection_kin
     (void)json_object_del(fields, "name");
     (void)json_object_del(fields, "topic_filter");
     (void)json_object_del(fields, "is_lastvalue");
+    (void)json_object_del(fields, KEEPS_UNREAD_FIELD);
     collection_unref(c);
     buffer_fini(&why);
     return fields;

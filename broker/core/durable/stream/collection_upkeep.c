@@ -309,18 +309,6 @@ void collection_upkeep_tick(struct collection_upkeep *u, struct worker *w)
 
 /* ---- drops ---- */
 
-static struct view name_in_index(struct view text, bool is_queue)
-{
-    struct view filter = collection_text_filter(text);
-    struct view name = view_skip((struct view){ text.p, text.len - filter.len - 1 }, view_find(text, '/') + 1);
-
-    if (is_queue)
-        name = view_skip(name, strlen(QUEUE_GROUP_PREFIX));
-    if (name.len == 0)
-        name = (struct view){ filter.p - 1, filter.len + 1 };
-    return name;
-}
-
 static void count_loss(struct view name, bool is_queue, enum trim_reason why, uint64_t count)
 {
     char receiver[128];
@@ -358,7 +346,7 @@ void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, bool
                               memory_order_acquire)) /* the log is replayed: it was counted before */
         return;
     if (is_loss && cluster_leads(u->durable->cluster, shard))
-        count_loss(name_in_index(text, is_queue), is_queue, why, count);
+        count_loss(collection_text_name(text), is_queue, why, count);
     metric_add(is_queue ? METRIC_MQ_DROPPED : METRIC_STREAMS_DROPPED_QUOTA, (long long)count);
     log_refusal(REFUSAL_AT(DELIVERY, NO_COUNTER, .count = count, .reason = reasons[why], .client_id = text,
                            .is_quiet = is_repeat),
@@ -368,5 +356,5 @@ void collection_upkeep_dropped(struct collection_upkeep *u, uint16_t shard, bool
         return;
     u->alarm_hash = hash;
     u->alarm_ms = now_ms;
-    raise_drop_alarm(name_in_index(text, is_queue), is_queue, reasons[why]);
+    raise_drop_alarm(collection_text_name(text), is_queue, reasons[why]);
 }

@@ -9,6 +9,7 @@
 #include "broker/core/durable/stream/collection_append.h"
 #include "broker/core/durable/stream/collection_upkeep.h"
 #include "broker/core/durable/stream/stream_subscription.h"
+#include "broker/core/durable/stream/unread_retention.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -36,8 +37,10 @@ void stream_worker_tick(struct worker *w)
     if (!sw)
         return;
     stream_subscriptions_tick(w);
-    if (sw->upkeep)
-        collection_upkeep_tick(sw->upkeep, w);
+    if (!sw->upkeep)
+        return;
+    collection_upkeep_tick(sw->upkeep, w);
+    unread_retention_tick(w);
 }
 
 void stream_worker_stop(struct worker *w)

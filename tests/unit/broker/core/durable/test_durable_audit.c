@@ -15,7 +15,7 @@ enum { TOPIC_SHARD, CLIENT_SHARD, SHARDS };
 
 static struct wanted_filter wanted = { .fid = 7, .token = 3, .client_shard = CLIENT_SHARD };
 static uint64_t             told_of;
-static bool                 is_read;
+static bool                 is_read, have_left, marked_left;
 static bool                 is_empty, is_open;    /* the shared group, in the log and here */
 
 static unsigned          proposals;
@@ -31,13 +31,12 @@ static bool fake_some_wants(const struct shard *s, size_t *at, unsigned max,
     return false;
 }
 
-static bool fake_reads(struct client_shard *cs, uint16_t t, uint64_t fid, uint64_t *told)
+static struct index_readers fake_readers(struct client_shard *cs, uint16_t t, uint64_t fid)
 {
     (void)cs;
     assert_int_equal(t, TOPIC_SHARD);
     assert_int_equal(fid, wanted.fid);
-    *told = told_of;
-    return is_read;
+    return (struct index_readers){ .state = !is_read ? READERS_NONE : have_left ? READERS_LEFT : READERS_SUBSCRIBED, .reported = told_of };
 }
 
 static bool fake_group_state(struct shard *s, uint64_t fid, struct group_state *out)
@@ -79,6 +78,11 @@ static void fake_propose(struct worker *w, struct durable_request *r)
     }
     proposals++;
     proposed_to = r->proposal.group;
+    if (buffer_view(&r->commands).p[COMMAND_HEAD] == CMD_ILEAVE) {
+        assert_true(ileave_get(&c, &removed, &marked_left));
+        r->done(r, w);
+        return;
+    }
     if (buffer_view(&r->commands).p[COMMAND_HEAD] == CMD_IDEL)
         assert_true(idel_get(&c, &removed));
     else
@@ -88,7 +92,7 @@ static void fake_propose(struct worker *w, struct durable_request *r)
 }
 
 #define shard_some_wants    fake_some_wants
-#define client_reads        fake_reads
+#define client_readers      fake_readers
 #define shard_client(s)     ((struct client_shard *)(s))
 #define cluster_leads(c, t) ((t) == TOPIC_SHARD)
 #define durable_propose     fake_propose
@@ -229,12 +233,42 @@ static void test_who_has_the_client_shard_is_asked_and_once_more_before_a_filter
     durable_audit_free(a);
 }
 
+static void test_a_row_is_marked_as_left_exactly_while_all_its_readers_have_unsubscribed(UNUSED void **state)
+{
+    static char           rows;
+    struct shard         *shards[SHARDS] = { (struct shard *)&rows, nullptr };
+    struct durable        d = { .shards = shards, .placement = { .shards = SHARDS } };
+    struct durable_worker dw = { 0 };
+    struct worker         w = { .durable = &dw };
+    struct audit         *a = durable_audit_new(&d);
+
+    is_read = true;
+    told_of = 0;
+    for (unsigned i = 0; i < 4; i++) {
+        wanted = (struct wanted_filter){ .fid = 7, .token = 3, .client_shard = CLIENT_SHARD, .has_left = i & 1 };
+        have_left = i & 2;
+        proposals = 0;
+        asked_again = nullptr;
+        look_elsewhere(a, &w);
+        look_elsewhere(a, &w);
+        assert_null(asked_again);
+        a->now_ms += HURRIED_ORPHAN_MS;
+        look_elsewhere(a, &w);
+        if (asked_again)
+            answer(asked_again, &w);
+        assert_int_equal(proposals, wanted.has_left != have_left);
+        assert_true(proposals == 0 || (marked_left == have_left && removed.token == wanted.token));
+    }
+    durable_audit_free(a);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_floor_that_got_lost_on_its_way_is_told_again),
         cmocka_unit_test(test_a_group_that_nobody_is_in_goes_after_a_minute),
         cmocka_unit_test(test_who_has_the_client_shard_is_asked_and_once_more_before_a_filter_goes),
+        cmocka_unit_test(test_a_row_is_marked_as_left_exactly_while_all_its_readers_have_unsubscribed),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
