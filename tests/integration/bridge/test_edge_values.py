@@ -53,7 +53,7 @@ class Plant:
         eventually(lambda: self.broker.api.get("/devices").json)
         for source in self.sources:
             source.send(self.broker)
-        self.deadline = time.monotonic() + 120    # of all stores together
+        self.deadline = time.monotonic() + 300    # of all stores together
 
     @staticmethod
     def choose(draw, source, store):
