@@ -642,7 +642,8 @@ static uint64_t trim_listed(struct trim_output *out, uint64_t bytes, bool of_off
 
     (void)pthread_mutex_lock(&b->lock);
     for (struct backlog *x = b->listed; x < b->listed + b->count && trimmed < bytes; x++) {
-        if (x->stays || x->oldest_ms >= out->before_ms)
+        /* `oldest_ms` can be too late. trim_unlisted() makes up for that, but not for streams and queues. */
+        if (x->stays || (!x->is_collection && x->oldest_ms >= out->before_ms))
             continue;
         find_owner(b->durable, x);
         if (is_offline(x) == of_offline)
