@@ -334,6 +334,10 @@ static bool calculate(struct eval *e, enum node_type type, const struct value *a
 
 static bool negate(struct eval *e, struct value *v)
 {
+    struct value number;
+
+    if (run_of(e)->is_standard && as_number(e, v, &number))
+        *v = number;
     if (value_is_integer(v))
         return integer_negate(e, v);
     if (value_is_number(v))
@@ -657,9 +661,30 @@ static bool joins_quoted_text(const struct sql_node *n)
     return n->type == NODE_CONSTANT && n->constant.type == VALUE_STRING;
 }
 
+/*
+ * The standard dialect, where `a` or `b` is text and no quoted text is joined. Text counts as it does in a comparison.
+ * Two texts are joined by +. If both read as numbers, a sum may be meant as well, unless a function such as str() has made one.
+ */
+static bool calculate_with_text(struct eval *e, const struct sql_node *n, const struct value *a, const struct value *b,
+                                struct value *out)
+{
+    struct value x, y;
+    bool         are_numbers = as_number(e, a, &x) && as_number(e, b, &y);
+
+    if (is_unknown(e, a) || is_unknown(e, b))
+        return give_unknown(e, out);
+    if (n->type != NODE_ADD || a->type != b->type)
+        return are_numbers ? calculate(e, n->type, &x, &y, out)
+                           : eval_fail(e, "arithmetic with something that is no number%s",
+                                       n->type == NODE_ADD ? "; concat() joins text" : "");
+    if (are_numbers && n->args->type != NODE_CALL && n->args->next->type != NODE_CALL)
+        return eval_fail(e, "+ between two texts that are numbers; write float(a) + float(b), or concat(a, b)");
+    return join_texts(e, a, b, out);
+}
+
 static bool eval_two(struct eval *e, const struct sql_node *n, struct value *out)
 {
-    struct value a, b, x, y;
+    struct value a, b;
 
     if (!node_eval(e, n->args, &a) || !node_eval(e, n->args->next, &b))
         return false;
@@ -669,10 +694,8 @@ static bool eval_two(struct eval *e, const struct sql_node *n, struct value *out
             return compare_any(e, n->compare, &a, &b, out);
         return compare(e, n->compare, &a, &b, out);
     }
-    /* In the standard dialect, text beside a number counts in arithmetic as it does in a comparison. */
-    if (UNLIKELY(are_text_and_number(&a, &b)) && run_of(e)->is_standard && !joins_quoted_text(n) &&
-        as_number(e, &a, &x) && as_number(e, &b, &y))
-        return calculate(e, n->type, &x, &y, out);
+    if (UNLIKELY(a.type == VALUE_STRING || b.type == VALUE_STRING) && run_of(e)->is_standard && !joins_quoted_text(n))
+        return calculate_with_text(e, n, &a, &b, out);
     return calculate(e, n->type, &a, &b, out);
 }
 

@@ -42,16 +42,25 @@ REAL(log10) REAL(log2) REAL(sin) REAL(sinh) REAL(sqrt) REAL(tan) REAL(tanh)
     return fabs(d) < 9.2e18 ? give_int((int64_t)d, out) : eval_fail(e, "a number that is too large");
 }
 
-#define WHOLE(name)                                                                         \
-    FN(name)                                                                                \
-    {                                                                                       \
-        double x;                                                                           \
-                                                                            \
-        if (value_is_integer(&c->args[0])) {                                                \
-            *out = c->args[0];                                                              \
-            return true;                                                                    \
-        }                                                                                   \
-        return number_argument(e, c, 0, &x) && give_whole(e, name(x), out);                 \
+/* The first argument. In the standard dialect, text becomes a number, and an integer keeps all its digits. */
+static bool exact_argument(struct eval *e, const struct call *c, struct value *out)
+{
+    double x;
+
+    *out = c->args[0];
+    if (!e->is_strict || out->type != VALUE_STRING || integer_read(number_text(e, c->args[0].string), out))
+        return true;
+    return number_argument(e, c, 0, &x) && give_float(x, out);
+}
+
+#define WHOLE(name)                                                                                     \
+    FN(name)                                                                                            \
+    {                                                                                                   \
+        double x;                                                                                       \
+                                                                                                       \
+        if (!exact_argument(e, c, out))                                                                 \
+            return false;                                                                               \
+        return value_is_integer(out) || (number_argument(e, c, 0, &x) && give_whole(e, name(x), out));  \
     }
 
 /* clang-format off */
@@ -61,7 +70,8 @@ FN(abs)
 {
     int64_t n;
 
-    *out = c->args[0];
+    if (!exact_argument(e, c, out))
+        return false;
     if (value_is_long(out))
         return out->real > 0 || integer_negate(e, out);
     if (out->type == VALUE_FLOAT)

@@ -4,13 +4,14 @@
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/template.h"
 
-enum change : uint8_t { CHANGE_EQUALITY, CHANGE_FUNCTION, CHANGE_COALESCE, CHANGE_NUMBER, CHANGE_SPLIT, CHANGE_STR, CHANGES };
+enum change : uint8_t { CHANGE_EQUALITY, CHANGE_FUNCTION, CHANGE_COALESCE, CHANGE_NUMBER, CHANGE_SUM, CHANGE_SPLIT, CHANGE_STR, CHANGES };
 
 static const char *const change_texts[CHANGES] = {
     [CHANGE_EQUALITY] = "null and missing values pass no =, !=, IN or LIKE, and none of their negations",
     [CHANGE_FUNCTION] = "a function of null or of a missing value is null",
     [CHANGE_COALESCE] = "coalesce() skips null",
     [CHANGE_NUMBER] = "text that reads as a number is one, also with blanks around it",
+    [CHANGE_SUM] = "+ fails for other text and a number, and for two texts that are numbers",
     [CHANGE_SPLIT] = "split() keeps empty fields",
     [CHANGE_STR] = "str() does not round a float",
 };
@@ -78,6 +79,8 @@ static unsigned changes_of(const struct sql_node *n)
     if (n->type == NODE_CALL)
         return changes_of_call(n) | (node_keeps_empty_fields(n) ? 1u << CHANGE_SPLIT : 0) |
                (calls(n, "str str_utf8 str_utf16_le") ? 1u << CHANGE_STR : 0);
+    if (n->type == NODE_ADD && !any_operand(n, is_constant_text))
+        return 1u << CHANGE_NUMBER | 1u << CHANGE_SUM;
     if (!any_operand(n, has_open_type))
         return 0;
     switch (n->type) {
