@@ -8,7 +8,7 @@
 #include "broker/lib/expr/template.h"
 #include "conf/settings/conf.h"
 
-#define ESCAPED "a quoted value in a JSON template is escaped"
+#define ESCAPED "text in a JSON template is escaped, and quoted if it is not JSON"
 
 struct notices {
     const struct conf  *conf;
@@ -53,15 +53,13 @@ static bool any_text(const struct conf_value *v, bool (*fits)(const char *text))
     return false;
 }
 
-static bool has_quoted_placeholder(const char *text)
+static bool is_json_template(const char *text)
 {
     struct text_template *t = template_new(view_of(text));
-    bool                  has_one = false;
+    bool                  is_json = template_is_json(t);
 
-    for (size_t i = 0; i < template_name_count(t); i++)
-        has_one |= template_name_is_quoted(t, i);
     template_free(t);
-    return has_one;
+    return is_json;
 }
 
 static bool is_form_type(const char *text)
@@ -96,7 +94,7 @@ static void report_actions(struct notices *n, const char *type, const struct con
         const struct conf_value *action = actions->items[i];
 
         if (any_text(strcmp(type, "mongodb") == 0 ? conf_value_get(action, VIEW("fallback_actions")) : action,
-                     has_quoted_placeholder))
+                     is_json_template))
             add_change(n, ESCAPED);
         else if (strcmp(type, "http") == 0 && sends_form(n->conf, action))
             add_change(n, "a value in a form body is percent-encoded");
@@ -113,7 +111,7 @@ static void report_rule(struct notices *n, const struct conf_rule *r)
 
     (void)!sql_parse(view_of(r->sql), unused, sizeof(unused), &sql);
     add_statement(n, sql);
-    if (any_text(r->actions, has_quoted_placeholder))
+    if (any_text(r->actions, is_json_template))
         add_change(n, ESCAPED);
     report_changes(n, "rule_engine.rules", r->id);
 }

@@ -159,6 +159,8 @@ bool action_fill(const struct text_template *t, placeholder_fn *lookup, void *ar
 
     if (st == ST_INVALID)
         return eval_fail(e, "a value is not UTF-8; encode it in the rule, for instance with base64_encode()");
+    if (st == ST_UNSUPPORTED)
+        return eval_fail(e, "a placeholder is part of a number in the JSON template, and its value is no number");
     return st == ST_OK;
 }
 

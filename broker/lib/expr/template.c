@@ -11,10 +11,13 @@
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
 
+/* Where a placeholder stands in a JSON template. */
+enum json_place : uint8_t { PLACE_NONE, PLACE_IN_STRING, PLACE_WHOLE_VALUE, PLACE_IN_NUMBER };
+
 struct piece {
-    struct view written;    /* as it stands in the text */
-    struct view name;       /* .p is NULL for text */
-    bool        is_quoted;
+    struct view     written;    /* as it stands in the text */
+    struct view     name;       /* .p is NULL for text */
+    enum json_place place;
 };
 
 struct text_template {
@@ -95,13 +98,23 @@ static bool is_json_document(const struct text_template *t)
     return is_json;
 }
 
+/* Of a placeholder outside strings, which has pieces on both sides. Only "0.${digits}" and the like are not. */
+static bool is_whole_value(const struct piece *p)
+{
+    struct view before = p[-1].written;
+
+    return !p[-1].name.p && !p[1].name.p && strchr("[,: \t\r\n", before.p[before.len - 1]) &&
+           strchr(",]} \t\r\n", p[1].written.p[0]);
+}
+
 /* No piece ends inside an escape such as \", because the template would not have parsed. */
-static void mark_quoted_names(struct text_template *t)
+static void mark_places(struct text_template *t)
 {
     bool in_string = false;
 
     for (struct piece *p = t->pieces; p < t->pieces + t->count; p++) {
-        p->is_quoted = p->name.p && in_string;
+        if (p->name.p)
+            p->place = in_string ? PLACE_IN_STRING : is_whole_value(p) ? PLACE_WHOLE_VALUE : PLACE_IN_NUMBER;
         for (size_t i = 0; !p->name.p && i < p->written.len; i++) {
             in_string ^= p->written.p[i] == '"';
             i += p->written.p[i] == '\\';
@@ -127,7 +140,7 @@ struct text_template *template_new(struct view text)
     }
     t->is_json = is_json_document(t);
     if (t->is_json)
-        mark_quoted_names(t);
+        mark_places(t);
     return t;
 }
 
@@ -162,9 +175,14 @@ struct view template_name(const struct text_template *t, size_t i)
     return find_placeholder(t, i)->name;
 }
 
+bool template_is_json(const struct text_template *t)
+{
+    return t->is_json;
+}
+
 bool template_name_is_quoted(const struct text_template *t, size_t i)
 {
-    return find_placeholder(t, i)->is_quoted;
+    return find_placeholder(t, i)->place == PLACE_IN_STRING;
 }
 
 bool template_render(const struct text_template *t, placeholder_fn *lookup, void *arg, enum template_missing missing,
@@ -191,22 +209,47 @@ bool template_render(const struct text_template *t, placeholder_fn *lookup, void
     return true;
 }
 
-/* Replaces the value that `out` has from offset `at` on. False: JSON cannot carry it. */
-static bool escape_value(struct buffer *out, size_t at, bool is_json)
+/* jansson overlooks a NUL after a number. */
+static bool is_one_json_value(struct view text)
 {
-    struct view   value = view_skip(buffer_view(out), at);
+    json_t *parsed = view_find(text, '\0') == text.len ? json_text_read(text, JSON_DECODE_ANY, nullptr) : nullptr;
+    bool    is_one = parsed != nullptr;
+
+    json_decref(parsed);
+    return is_one;
+}
+
+static bool is_part_of_number(struct view text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (!text.p[i] || !strchr("+-.0123456789eE", text.p[i]))
+            return false;
+    }
+    return true;
+}
+
+/* Replaces the value that `out` has from offset `at` on. PLACE_NONE stands for a form. */
+static enum status escape_value(struct buffer *out, size_t at, enum json_place place)
+{
+    struct view   value = view_skip(buffer_view(out), at), quote = place == PLACE_WHOLE_VALUE ? VIEW("\"") : VIEW("");
     struct buffer escaped = { 0 };
 
-    if (is_json && !unicode_is_valid(value))
-        return false;
-    if (is_json)
+    if (place == PLACE_IN_NUMBER)
+        return is_part_of_number(value) ? ST_OK : ST_UNSUPPORTED;
+    if (place == PLACE_WHOLE_VALUE && is_one_json_value(value))
+        return ST_OK;
+    if (place != PLACE_NONE && !unicode_is_valid(value))
+        return ST_INVALID;
+    if (place != PLACE_NONE)
         json_escape(value, false, &escaped);
     else
         http_escape(value, &escaped);
     out->end = out->start + at;
+    buffer_append_view(out, quote);
     buffer_append_view(out, buffer_view(&escaped));
+    buffer_append_view(out, quote);
     buffer_fini(&escaped);
-    return true;
+    return ST_OK;
 }
 
 enum status template_render_escaped(const struct text_template *t, placeholder_fn *lookup, void *arg,
@@ -214,18 +257,18 @@ enum status template_render_escaped(const struct text_template *t, placeholder_f
 {
     size_t      before = buffer_len(out);
     bool        is_form = escape == TEMPLATE_ESCAPE_FORM && !t->is_json && t->count > 1;
+    bool        is_escaped = is_form || (t->is_json && escape != TEMPLATE_ESCAPE_NONE);
     enum status st = ST_OK;
 
     for (const struct piece *p = t->pieces; st == ST_OK && p < t->pieces + t->count; p++) {
         size_t at = buffer_len(out);
-        bool   is_escaped = is_form || (p->is_quoted && escape != TEMPLATE_ESCAPE_NONE);
 
         if (!p->name.p)
             buffer_append_view(out, p->written);
         else if (!lookup(arg, p->name, out))
             st = ST_NOT_FOUND;
-        else if (is_escaped && !escape_value(out, at, p->is_quoted))
-            st = ST_INVALID;
+        else if (is_escaped)
+            st = escape_value(out, at, p->place);
     }
     if (st != ST_OK)
         out->end = out->start + before;

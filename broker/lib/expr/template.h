@@ -27,7 +27,7 @@ enum template_missing {
 /* How a value is written, so that it cannot change the structure of the text around it. */
 enum template_escape : uint8_t {
     TEMPLATE_ESCAPE_NONE,
-    TEMPLATE_ESCAPE_JSON,    /* if its placeholder is quoted (template_name_is_quoted), as in a JSON string */
+    TEMPLATE_ESCAPE_JSON,    /* in a JSON template: escaped inside quotes; outside, a string unless it is one JSON value */
     TEMPLATE_ESCAPE_FORM,    /* likewise in a JSON template; in any other, unless it is one placeholder, percent-encoded */
 };
 
@@ -41,7 +41,9 @@ struct view template_text(const struct text_template *t);    /* as given */
 /* The placeholders in their order, for checking them when configuration is read. */
 size_t      template_name_count(const struct text_template *t);
 struct view template_name(const struct text_template *t, size_t i);
-/* Whether the template is a JSON object or array when each placeholder is a digit, and placeholder i is inside a string of it. */
+/* Whether it has placeholders, and is a JSON object or array when each is a digit. */
+bool template_is_json(const struct text_template *t);
+/* Whether placeholder i is inside a string of such a template. */
 bool template_name_is_quoted(const struct text_template *t, size_t i);
 
 /* Whether `name` is among `names`, which spaces separate; "client_attrs.*" stands for every name with that prefix. */
@@ -53,6 +55,6 @@ MUST_USE bool template_check_names(struct view text, const char *names, struct b
 MUST_USE bool template_render(const struct text_template *t, placeholder_fn *lookup, void *arg,
                               enum template_missing missing, struct buffer *out);
 /* As template_render() with TEMPLATE_FAIL. ST_NOT_FOUND: a name has no value. ST_INVALID: a value for a JSON string is not UTF-8.
- * Then nothing was appended. */
+ * ST_UNSUPPORTED: a value for a part of a JSON number is other text. Then nothing was appended. */
 MUST_USE enum status template_render_escaped(const struct text_template *t, placeholder_fn *lookup, void *arg,
                                              enum template_escape escape, struct buffer *out);

@@ -87,7 +87,7 @@ def test_a_missing_value_is_null_and_binary_bytes_are_not_replaced(server):
                        "whole": ["a value is not UTF-8; encode it in the rule, for instance with base64_encode()"]}
     assert [json.loads(body) for body in bodies(server, "json")] == [{"t": None}, {"t": 22}]
     assert [(record["payload"], record["username"]) for record in map(json.loads, bodies(server, "whole"))] == [("text", None)]
-    assert (bodies(server, "raw"), bodies(server, "blank")) == ([b"\xff"], [b"[]"])
+    assert (bodies(server, "raw"), bodies(server, "blank")) == ([b"\xff"], [b'[""]'])
 
 
 TEXT = 'Guard door "A" \\ ouverte\r\n\u00e9+&ok=true'
@@ -109,6 +109,17 @@ def test_text_stays_text_in_json_templates_and_forms(server, tmp_path):
     assert [json.loads(document) for document in documents] == [{"text": TEXT, "qos": 1}] * 3
     assert [parse_qs(body.decode()) for body in bodies(server, "form")] == [{"part": [TEXT], "ok": ["false"]}]
     assert bodies(server, "whole") == [TEXT.encode()]
+
+
+def test_text_outside_quotes_becomes_one_json_value(server):
+    values = {"OFF": "OFF", '1, "x": 2': '1, "x": 2', "": "", "12\0": "12\0", "93.5\n": 93.5, '{"a": [1]}': {"a": [1]}}
+    conf = STANDARD + http(server, "bare", r'body = "{\"value\": ${payload}, \"ok\": true}"') + http(server, "part", 'body = "[${payload}000]"')
+    with DataPath(conf) as b:
+        b.publish("d", *(("bare", text) for text in values), ("part", "1,2"), ("part", "7"))
+        assert b.drained("http:bare") == []
+        assert ["part of a number" in letter["reason"] for letter in b.drained("http:part")] == [True]
+    assert [json.loads(body) for body in bodies(server, "bare")] == [{"value": value, "ok": True} for value in values.values()]
+    assert bodies(server, "part") == [b"[7000]"]
 
 
 def test_the_emqx_dialect_escapes_nothing(server):

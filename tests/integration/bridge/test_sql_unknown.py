@@ -82,6 +82,13 @@ def test_operators_give_what_postgresql_gives(broker, targets, has_history):
             for i, (text, value) in enumerate(zip(pairs, json.loads(theirs))) if ours[f"v{i}"] != value] == []
 
 
+def test_plus_does_not_choose_between_adding_and_joining_two_numbers_in_text(broker):
+    sql = 'SELECT payload.a + payload.b AS v FROM "t"'
+    assert results(broker, sql, ['{"a": "L", "b": "2"}', '{"a": "1", "b": 2}']) == [{"v": "L2"}, {"v": 3}]
+    answer = broker.api.post("/rule_test", {"sql": sql, "context": {"topic": "t", "payload": '{"a": "1", "b": "2"}'}})
+    assert answer.status == 400 and "concat(a, b)" in answer.json["message"]
+
+
 def test_aggregates_ignore_blanks_around_a_number(broker):
     sql = 'SELECT max(payload) OVER (PARTITION BY topic LIMIT DURATION(minute, 5)) AS most FROM "t"'
     assert [row["most"] for row in results(broker, sql, [" 93.5\r\n", "100\n"])] == [93.5, 100]
@@ -129,6 +136,7 @@ def test_check_names_the_rules_whose_results_an_upgrade_may_change():
                 "joined": ("SELECT concat(payload.a, '-') AS v FROM \"t\"", "a function of null"),
                 "fallback": ('SELECT coalesce(payload.a, 0) AS v FROM "t"', "coalesce() skips"),
                 "limit": ('SELECT topic FROM "t" WHERE payload > 80', "blanks"),
+                "sum": ('SELECT topic + timestamp AS v FROM "t"', "+ fails"),
                 "fields": ("SELECT split(topic, '/') AS v FROM \"t\"", "split() keeps"),
                 "text": ('SELECT str(payload.v) AS v FROM "t"', "str() does not round")}
     same = {"all": 'SELECT * FROM "t" WHERE qos = 1', "flag": 'SELECT payload.gap = true AS gap, is_null(payload.v) AS v FROM "t"',
@@ -152,11 +160,12 @@ def test_check_also_names_validations_transformations_and_templates():
         connectors.http.c { url = "http://127.0.0.1:1", enable = false }
         actions.http.json { connector = c, parameters.body = """{"text": "${text}"}""" }
         actions.http.form { connector = c, parameters { body = "part=${part}", headers.content-type = "application/x-www-form-urlencoded" } }
-        actions.http.same { connector = c, parameters.body = """{"n": ${n}}""" }
+        actions.http.bare { connector = c, parameters.body = """{"n": ${n}}""" }
+        actions.http.same { connector = c, parameters.body = "${n}" }
         rule_engine.rules.copy { sql = """SELECT * FROM "t" """, actions = [{ function = republish, args { topic = u, payload = """["${topic}"]""" } }] }
     '''
     changing = {"schema_validation.validations.1.checks.2": "pass no =", "message_transformation.transformations.2": "str()",
-                "actions.http.json": "escaped", "actions.http.form": "percent-encoded", "copy": "escaped"}
+                "actions.http.json": "escaped", "actions.http.bare": "quoted", "actions.http.form": "percent-encoded", "copy": "escaped"}
     with DataPath(f"{STANDARD}cluster.link.feature_level = 17\n{conf}\n") as b:
         b.write_conf(f'{b.conf_file.read_text()}node.data_dir = "{b.data_dir}"\n')
         said = check(b)

@@ -104,7 +104,15 @@ static void test_a_value_cannot_change_the_text_around_it(void **state)
         { TEMPLATE_ESCAPE_JSON, "{\"t\":\"${v}\"}", "\"A\"\\\n\xc3\xa9", "{\"t\":\"\\\"A\\\"\\\\\\u000a\xc3\xa9\"}" },
         { TEMPLATE_ESCAPE_JSON, " [\"\\\"${v}\\\\\", ${v}, {\"${$}${v}\":1}]", "\"\"", " [\"\\\"\\\"\\\"\\\\\", \"\", {\"$\\\"\\\"\":1}]" },
         { TEMPLATE_ESCAPE_JSON, "[\"${v}\"]", "\xff", nullptr },
-        { TEMPLATE_ESCAPE_JSON, "[${v}]", "1,2", "[1,2]" },
+        { TEMPLATE_ESCAPE_JSON, "[${v}]", "1,2", "[\"1,2\"]" },
+        { TEMPLATE_ESCAPE_JSON, "{\"v\": ${v} }", "1, \"x\": 2", "{\"v\": \"1, \\\"x\\\": 2\" }" },
+        { TEMPLATE_ESCAPE_JSON, "[${v},${v}]", "", "[\"\",\"\"]" },
+        { TEMPLATE_ESCAPE_JSON, "[${v}]", "007", "[\"007\"]" },
+        { TEMPLATE_ESCAPE_JSON, "[${v}]", " {\"a\": 1.50}\n", "[ {\"a\": 1.50}\n]" },
+        { TEMPLATE_ESCAPE_JSON, "[${v}]", "18446744073709551615", "[18446744073709551615]" },
+        { TEMPLATE_ESCAPE_JSON, "[${v}]", "\xff", nullptr },
+        { TEMPLATE_ESCAPE_JSON, "[0.${v}, 1${v}${v}]", "05", "[0.05, 10505]" },
+        { TEMPLATE_ESCAPE_NONE, "[${v}]", "1,2", "[1,2]" },
         { TEMPLATE_ESCAPE_JSON, "[${v}] \"${v}\"", "\"", "[\"] \"\"\"" },    /* no JSON */
         { TEMPLATE_ESCAPE_JSON, "\"${v}\"", "\"", "\"\"\"" },                /* no object or array */
         { TEMPLATE_ESCAPE_NONE, "[\"${v}\"]", "\"", "[\"\"\"]" },
