@@ -264,7 +264,7 @@ static bool declare_columns(struct lookup_request *r, struct lookup_types *types
     return true;
 }
 
-/* The columns of the old table keep their types, unless no new row has them. */
+/* The columns of the old table keep their types. One that no new row has is forgotten only when there is no room for more. */
 static enum status replace_rows(struct lookup_request *r, struct lookup_types *types, struct view rows,
                                 const struct conf_strings *numbers)
 {
@@ -279,7 +279,7 @@ static enum status replace_rows(struct lookup_request *r, struct lookup_types *t
                     : read_json_rows(r, types, rows);
     if (!table)
         return ST_INVALID;
-    lookup_types_write(types, lookup_table_bytes(table) > 0, &stored);
+    lookup_types_write(types, types->count == LOOKUP_TYPED_MAX && lookup_table_bytes(table) > 0, &stored);
     st = lookup_store_replace(r->broker, r->name, types->key_column, table, buffer_view(&stored), random_u64() | 1);
     buffer_fini(&stored);
     lookup_table_free(table);
@@ -289,16 +289,20 @@ static enum status replace_rows(struct lookup_request *r, struct lookup_types *t
 enum status lookup_admin_replace(struct lookup_request *r, struct view key_column, struct view rows,
                                  const struct conf_strings *numbers)
 {
-    enum status         st = check_changeable(r);
-    struct lookup_types types = { .key_column = key_column };
+    enum status           st = check_changeable(r);
+    struct lookup_types   types = { .count = 0 };
+    struct lookup_summary old;
 
     if (st != ST_OK)
         return st;
     if (!is_table_name(r->name))
         return refuse(r, ST_INVALID,
                       "The name of a table has up to 100 letters, digits and underscores, and no digit first.");
+    if (key_column.len == 0 && lookup_describe(r->name, &old))
+        key_column = view_of(old.key_column);
     if (key_column.len == 0 || key_column.len > NAME_MAX_BYTES)
         return refuse(r, ST_INVALID, "Name the column that identifies a row (key_column), in up to 100 bytes.");
+    types.key_column = key_column;
     st = replace_rows(r, &types, rows, numbers);
     lookup_types_fini(&types);
     return st;
@@ -337,6 +341,21 @@ static bool has_room(struct lookup_request *r, size_t table_bytes, struct view k
     return false;
 }
 
+/* Rows may differ in their columns, so a new name is allowed, although it may be misspelt. */
+static void warn_of_new_columns(const struct lookup_request *r, const struct lookup_types *types, size_t known_count)
+{
+    char reason[160];
+
+    for (size_t i = known_count; r->warn && known_count > 0 && i < types->count; i++) {
+        struct view name = types->columns[i].name;
+
+        (void)snprintf(reason, sizeof(reason),
+                       "the row adds the column %.*s to the table; the columns that it lacks are null",
+                       (int)min_size(name.len, 60), name.p);
+        r->warn(r->warn_arg, 0, reason);
+    }
+}
+
 static enum status put_row(struct lookup_request *r, const struct lookup_summary *table, struct view key,
                            struct view row)
 {
@@ -357,6 +376,8 @@ static enum status put_row(struct lookup_request *r, const struct lookup_summary
             lookup_types_write(&types, false, &new_types);
         st = lookup_store_put(r->broker, r->name, key, buffer_view(&record), buffer_view(&new_types));
     }
+    if (st == ST_OK)
+        warn_of_new_columns(r, &types, count_before);
     eval_end(&e);
     buffer_fini(&record);
     buffer_fini(&new_types);

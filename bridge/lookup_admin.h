@@ -22,7 +22,7 @@ struct lookup_request {
     struct view          name;
     json_t              *columns;    /* { name: type } that a new table declares; may be NULL */
     char                 error[400];
-    /* Hears what a CSV file has that is not taken as it stands; may be NULL. */
+    /* Hears what a CSV file has that is not taken as it stands, and with line 0 of a row's new columns; may be NULL. */
     void (*warn)(void *arg, unsigned line, const char *reason);
     void *warn_arg;
 };
@@ -43,7 +43,7 @@ MUST_USE enum status lookup_admin_rows(const struct lookup_request *r, struct lo
 /* A list with the row of this key, if there is one. NULL: there is no such table. */
 MUST_USE json_t *lookup_admin_row(const struct lookup_request *r, struct view key);
 
-/* `rows` is a JSON list of objects; with `numbers`, it is CSV. */
+/* `rows` is a JSON list of objects; with `numbers`, it is CSV. An empty `key_column` keeps that of the table. */
 MUST_USE enum status lookup_admin_replace(struct lookup_request *r, struct view key_column, struct view rows,
                                           const struct conf_strings *numbers);
 /* `row` is a JSON object; empty, it deletes the row. */

@@ -88,7 +88,10 @@ static void add_warning(void *response, unsigned line, const char *reason)
     struct http_response *r = response;
     char                  text[400];
 
-    (void)snprintf(text, sizeof(text), "line %u: %s", line, reason);
+    if (line > 0)
+        (void)snprintf(text, sizeof(text), "line %u: %s", line, reason);
+    else
+        (void)snprintf(text, sizeof(text), "%s", reason);
     for (char *p = text; *p; p++) {
         if ((unsigned char)*p < ' ' || (unsigned char)*p > '~')
             *p = '?';
@@ -147,6 +150,8 @@ void api_lookup_row_put(struct call *c)
     struct lookup_request r = request_of(c);
     char                 *row = json_dumps(c->body, JSON_COMPACT);
 
+    r.warn = add_warning;
+    r.warn_arg = c->response;
     reply_changed(c, &r, lookup_admin_put(&r, c->path[1], view_of(row ? row : "null")));
     free(row);
 }

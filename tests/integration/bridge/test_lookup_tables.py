@@ -157,17 +157,29 @@ def test_an_edit_and_a_new_upload_keep_the_types_of_the_columns():
 
         assert upload("id,max_temp,line,on\n1,90,008,no\n2,,009,\n").status == 204
         rows = [{"id": "1", "max_temp": 90, "line": "008", "on": False}, {"id": "2", "max_temp": None, "line": "009", "on": None}]
-        assert b.api.get("/lookup_tables/a/rows").json["data"] == rows and types_of(b.api, "a") == types
+        assert b.api.get("/lookup_tables/a/rows").json["data"] == rows and types_of(b.api, "a") == {**types, "limits": "json"}
         assert "line 3: max_temp is" in upload("id,max_temp\n1,90\n2,hot\n").json["message"]
         assert "row 2: on has the type number" in b.api.put("/lookup_tables/a", {"key": "id", "rows": [{"id": 1}, {"id": 2, "on": 3}]}).json["message"]
         assert "must be text, number" in upload("id,max_temp\n", columns="max_temp:float").json["message"]
         assert b.api.get("/lookup_tables/a/rows").json["data"] == rows
 
         assert upload("id,max_temp\n2,hot\n", columns="max_temp:text").status == 204
-        assert ok(b, "rules", "tables") == 'a key=id source=api rows=1 columns={"Max Temp":"text"}\n'
+        assert ok(b, "rules", "tables") == 'a key=id source=api rows=1 columns={"on":"boolean","Max Temp":"text","line":"text","limits":"json"}\n'
         mixed = [{"id": 1, "v": 1, "w": 1}, {"id": 2, "v": "x", "w": None}]
         assert b.api.put("/lookup_tables/m", {"key": "id", "rows": mixed}).status == 204
         assert types_of(b.api, "m") == {"v": "any", "w": "number"} and b.api.get("/lookup_tables/m/rows").json["data"] == mixed
+
+
+def test_a_type_and_the_key_outlive_an_upload_and_a_new_column_is_reported():
+    def upload(text, **query):
+        return b.api.post("/lookup_tables/a/import", text, **query).status
+
+    with DataPath() as b:
+        assert upload(b"id,max\n1,70\n") == 400
+        assert upload(b"id,max\n1,70\n", key_column="id", numbers="max") == upload(b"id,line\n1,a\n") == upload(b"id,max\n1,75\n") == 204
+        assert b.api.get("/lookup_tables/a/rows/1").json == {"id": "1", "max": 75}
+        assert b.api.put("/lookup_tables/a/rows/1", {"id": 1, "Max": 60}).headers.get("X-Import-Warning") is None
+        assert "adds the column mx" in b.api.put("/lookup_tables/a/rows/1", {"mx": 60}).headers.get("X-Import-Warning")
 
 
 def test_a_table_without_stored_types_has_those_of_its_rows(tmp_path):

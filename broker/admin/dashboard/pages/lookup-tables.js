@@ -56,7 +56,7 @@ async function one(place, [name, id], query) {
 async function list(place) {
     const form = h("form.bar", {}, field("Name", h("input", { name: "name", required: true, placeholder: "assets" })),
         field("CSV file", h("input", { name: "file", type: "file", required: true })),
-        field("Key column", h("input", { name: "key_column", required: true, placeholder: "device" })),
+        field("Key column", h("input", { name: "key_column", placeholder: "device" })),
         field("Columns with numbers", h("input", { name: "numbers", placeholder: "max_temp,cycle_s" })),
         field("Other types", h("input", { name: "columns", placeholder: "line:text,active:boolean" })), h("button.main", {}, "Upload"));
 
@@ -67,7 +67,7 @@ async function list(place) {
         body.append("filename", file);
         return await isConfirmed({ ifAny: `Replace the table ${name}?` }, "POST", path) && api("POST", path, body);
     });
-    place.append(h("p", {}, "A rule adds a table's columns to a message with ", h("code", {}, "JOIN"), ". The first line of the file names the columns. A new upload keeps their types."), form,
+    place.append(h("p", {}, "A rule adds a table's columns to a message with ", h("code", {}, "JOIN"), ". The first line of the file names the columns. A new upload keeps their types and the key column."), form,
         ...takeImportWarnings().map((warning) => h("p.doubt", { role: "status" }, warning)), card("", table([
         ["Table", (t) => h("a", { href: `#/${pageOf(t.name)}` }, t.name)], ["Key", (t) => t.key], ["From", (t) => SOURCES[t.source]],
         ["Rows", (t) => number(t.rows), "number"], ["", (t) => t.source === "api" ? destroyButton(place, "Delete", `Delete the table ${t.name}?`, "DELETE", pathOf(t.name)) : ""],
