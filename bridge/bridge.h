@@ -64,11 +64,18 @@ void bridge_end_trials(void);
  * an action stands for the inputs for which that rule has failed.
  * Thread: as bridge_probe(), and so the next. */
 MUST_USE json_t *bridge_failed_records(struct view action, uint64_t from, unsigned limit);
-/* One, or all (0), goes to the queue again, or goes for good; how many did. *refusal is set if a rule takes no more. */
-uint64_t bridge_retry_failed(const struct broker *b, struct view action, uint64_t n, const char **refusal);
-uint64_t bridge_purge_failed(const struct broker *b, struct view action, uint64_t n);
-/* Discards this node's dead letters of a rule, and logs that. */
-void bridge_forget_rule(const struct broker *b, const char *id);
+
+/* Only the dead letters of a rule can fail at once, be skipped, or be refused. */
+struct retry_outcome {
+    uint64_t    count;      /* retried without a failure */
+    uint64_t    failed;     /* are dead letters again */
+    uint64_t    skipped;    /* stay, because the rule's FROM does not select them or they cannot be read */
+    const char *refusal;    /* why the rule takes no more; or NULL */
+};
+
+/* One, or all (0), goes to the queue again, or goes for good; how many did. */
+struct retry_outcome bridge_retry_failed(const struct broker *b, struct view action, uint64_t n);
+uint64_t             bridge_purge_failed(const struct broker *b, struct view action, uint64_t n);
 /* Discards the records and dead letters of its queue, logs that, and adds their number to *count. */
 MUST_USE enum status bridge_forget_action(const struct broker *b, struct view action, uint64_t *count);
 /* Whether this node has settings for it. */

@@ -138,12 +138,13 @@ static void set_alarm(struct sink *s, enum queue_alarm which, bool active)
         [QUEUE_STALLED] = { "action_stalled", "delivers none of its waiting records" },
         [QUEUE_OLD] = { "action_queue_old", "has records that have waited longer than resource_opts.age_alarm_after" },
         [QUEUE_FULL] = { "action_queue_full", "has a full queue; resource_opts.overflow decides what happens to new records" },
-        [QUEUE_DEAD_LETTERS] = { "action_dead_letters", "has dead letters; retry or delete them to end this alarm" },
+        [QUEUE_DEAD_LETTERS] = { "action_dead_letters", "has dead letters; repair the cause" },
         [QUEUE_DROPPING] = { "action_dropping",
                              "has dropped records in the last 5 minutes; its dropped.* metrics say why" },
         [QUEUE_ORPHANED] = { "action_queue_orphaned", "does not exist, but its queue has records or dead letters; "
                                                       "create it again, or see `ctl actions orphans`" },
     };
+    bool is_rule = queue_is_of_failed_inputs(view_of(s->id));
     char name[600];
 
     if (active == ((s->watch.alarms >> which & 1) != 0))
@@ -155,13 +156,16 @@ static void set_alarm(struct sink *s, enum queue_alarm which, bool active)
                              "commands were withheld after a restore; see `ctl actions dead-letters %s`, send again "
                              "those that have not run, then use `ctl actions purge %s`",
                              s->id, s->id);
-    else if (active && queue_is_of_failed_inputs(view_of(s->id)))
+    else if (active && which == QUEUE_DEAD_LETTERS)
+        (void)alarm_activate(name, is_rule ? json_pack("{s:s}", "action", s->id)
+                                           : json_pack("{s:s, s:I}", "action", s->id, "queuing", (json_int_t)sink_backlog(s).waiting),
+                             "%s%s %s, then use `ctl actions retry %s`, or `ctl actions delete-dead-letters %s`",
+                             is_rule ? "" : "action ", s->id,
+                             is_rule ? "has failed for messages, which it keeps as dead letters; correct the rule" : alarms[which].text,
+                             s->id, s->id);
+    else if (active && is_rule)
         (void)alarm_activate(name, json_pack("{s:s}", "action", s->id),
-                             which == QUEUE_DEAD_LETTERS
-                                 ? "%s has failed for messages, which it keeps as dead letters; correct the rule, then "
-                                   "retry or delete them"
-                                 : "%s has dropped dead letters in the last 5 minutes, for lack of room",
-                             s->id);
+                             "%s has dropped dead letters in the last 5 minutes, for lack of room", s->id);
     else if (active)
         (void)alarm_activate(name, json_pack("{s:s, s:I}", "action", s->id, "queuing", (json_int_t)sink_backlog(s).waiting),
                              "action %s %s", s->id, alarms[which].text);

@@ -6,7 +6,6 @@
 #include "bridge/integration.h"
 #include "bridge/queue/dead_letters.h"
 #include "bridge/queue/errand.h"
-#include "bridge/queue/failed_inputs.h"
 #include "bridge/queue/queue_move.h"
 #include "bridge/queue/replication.h"
 #include "bridge/rules/rule_retry.h"
@@ -145,17 +144,17 @@ static uint64_t run_on_queues(const struct broker *b, errand_fn *put, struct vie
     return run_command(b, put, s->queue, 0) + run_command(b, put, used_replica(s), 0);
 }
 
-uint64_t bridge_retry_failed(const struct broker *b, struct view action, uint64_t n, const char **refusal)
+struct retry_outcome bridge_retry_failed(const struct broker *b, struct view action, uint64_t n)
 {
     struct sink  *s = sink_find(action);
     struct queue *led;
 
     if (queue_is_of_failed_inputs(action))    /* a part of a path ends with a NUL */
-        return rule_retry(b, action.p + strlen(QUEUE_OF_FAILED_INPUTS), n, refusal);
+        return rule_retry(b, action.p + strlen(QUEUE_OF_FAILED_INPUTS), n);
     if (n > 0 || !s || !s->queue)
-        return run_on_queues(b, queue_put_retry, action, n);
+        return (struct retry_outcome){ .count = run_on_queues(b, queue_put_retry, action, n) };
     led = sink_led_queue(s);
-    return dead_letters_retry_all(b, s->queue) + (led ? dead_letters_retry_all(b, led) : 0);
+    return (struct retry_outcome){ .count = dead_letters_retry_all(b, s->queue) + (led ? dead_letters_retry_all(b, led) : 0) };
 }
 
 uint64_t bridge_purge_failed(const struct broker *b, struct view action, uint64_t n)
@@ -189,15 +188,6 @@ enum status bridge_forget_action(const struct broker *b, struct view action, uin
         log_warn(NULL, "action_queue_discarded action=%s count=%llu", s->id,
                  (unsigned long long)local_count + replicated_count);
     return st;
-}
-
-void bridge_forget_rule(const struct broker *b, const char *id)
-{
-    struct sink *s = failed_inputs_of(id);
-    uint64_t     count = 0;
-
-    if (s)
-        (void)!bridge_forget_action(b, view_of(s->id), &count);    /* what stays keeps its alarm */
 }
 
 bool bridge_has_action(struct view action)

@@ -22,6 +22,9 @@
 constexpr unsigned PAGE_COUNT = 100;
 constexpr size_t   PAGE_BYTES = 1 * MIB;
 
+/* How many retried letters have failed again. Thread: worker 0, which runs all retries. */
+static uint64_t repeated_failures;
+
 static bool name_actions(struct eval *e, const struct rule *r, struct value *out)
 {
     bool ok = true;
@@ -67,6 +70,8 @@ void rule_retry_keep(const struct rule_pass *p, size_t action, const char *why)
 
     if (event->replay || event->type == EVENT_WINDOW_CLOSED || (event->kept_failures & bit))
         return;
+    if (event->retry.attempts > 0 && !event->kept_failures)
+        repeated_failures++;
     event->kept_failures |= bit;
     eval_begin(&e, unused, sizeof(unused));
     e.allowed = EVAL_BYTES + 16 * rule_event_input_bytes(event);
@@ -86,6 +91,10 @@ struct retry_page {
     struct dead_letter_page letters;
     uint64_t                done[PAGE_COUNT]; /* their IDs */
     uint16_t                done_count;
+    uint16_t                failed_count;     /* among those */
+    uint16_t                skipped_count;
+    uint64_t                last_id;          /* that was done or skipped */
+    uint64_t                failures_before;  /* repeated_failures at its start */
     const char             *refusal;
 };
 
@@ -136,7 +145,7 @@ static uint8_t action_to_retry(struct eval *e, const struct rule *r, const struc
     return (uint8_t)action->number;
 }
 
-/* False: it cannot be read, and stays. */
+/* False: it cannot be read or is not selected, and stays. */
 static bool retry_letter(struct eval *e, struct worker *w, const struct rule *r, const struct queue_failure *f)
 {
     struct rule_event   event = { .node = w->broker->node_name, .timestamp_ms = f->first_ms };
@@ -145,6 +154,7 @@ static bool retry_letter(struct eval *e, struct worker *w, const struct rule *r,
     struct view         key;
     const struct value *input;
     char               *source;
+    bool                is_selected;
 
     eval_again(e);
     if (!record_get(e, f->record, &key, &letter) || !(input = map_find(&letter, VIEW("input"))))
@@ -160,13 +170,14 @@ static bool retry_letter(struct eval *e, struct worker *w, const struct rule *r,
     event.birth = sparkplug_index_new(text_member(&letter, "birth"));
     event.has_own_birth = event.birth != nullptr;
     event.retry = (struct rule_event_retry){ f->first_ms, max_u32(f->attempts, 1), action_to_retry(e, r, &letter) };
-    if (selects(r, &event, text_member(input, "topic")))
+    is_selected = selects(r, &event, text_member(input, "topic"));
+    if (is_selected)
         rules_run_one(rules_in_force(), &(struct rule_pass){ w, r, &event });
     arena_reset(&w->arena);
     sparkplug_index_unref(event.birth);
     buffer_fini(&record);
     free(source);
-    return true;
+    return is_selected;
 }
 
 static const char *refusal_of(struct worker *w, const struct rule *r)
@@ -186,6 +197,7 @@ static void on_stored(void *retry_page, bool is_stored)
         page->done_count = 0;
         page->refusal = "the rule's results could not be stored";
     }
+    page->failed_count = (uint16_t)min_u64(repeated_failures - page->failures_before, page->done_count);
     if (awaited_answer(&page->awaited))
         page_free(page);
 }
@@ -202,10 +214,14 @@ static void run_page(struct worker *w, void *retry_page)
 
     eval_begin(&e, unused, sizeof(unused));
     e.allowed = 64 * MIB;
+    page->failures_before = repeated_failures;
     hold_open(w);
     while (!(page->refusal = refusal_of(w, r)) && dead_letters_next(&rows, &f)) {
         if (retry_letter(&e, w, r, &f))
             page->done[page->done_count++] = f.n;
+        else
+            page->skipped_count++;
+        page->last_id = f.n;
     }
     hold = hold_close(w);
     eval_end(&e);
@@ -231,14 +247,14 @@ struct retry_request {
     struct queue        *queue;  /* NULL: this node has no letters, and only finds the refusal */
     uint64_t             only;   /* an ID; 0: all */
     uint64_t             from;   /* the next ID */
-    const char          *refusal;
+    struct retry_outcome outcome;
 };
 
-/* Returns how many of the next `count` letters were retried. */
+/* Returns how many of the next `count` letters were retried or skipped. */
 static uint64_t retry_some(struct retry_request *q, unsigned count)
 {
     struct retry_page *page = mem_alloc(sizeof(*page));
-    uint64_t           done;
+    uint64_t           seen;
 
     *page = (struct retry_page){ .rule_id = mem_strdup(q->rule_id), .letters = { .max_count = count, .max_bytes = PAGE_BYTES } };
     if (q->queue)
@@ -248,35 +264,36 @@ static uint64_t retry_some(struct retry_request *q, unsigned count)
     awaited_init(&page->awaited, "retry of a rule");
     worker_call(q->broker->workers[0], run_page, page);
     if (!awaited_in_time(&page->awaited) && awaited_leave(&page->awaited)) {
-        q->refusal = "the rule's results were not stored in time, so its dead letters stay";
+        q->outcome.refusal = "the rule's results were not stored in time, so its dead letters stay";
         return 0;
     }
-    q->refusal = page->refusal;
-    done = page->done_count;
-    if (done > 0) {
-        q->from = page->done[done - 1] + 1;
-        if (errand_run_each(q->broker, queue_put_purge, q->queue, page->done, page->done_count, nullptr) != ST_OK)
-            q->refusal = "the retried dead letters could not be deleted";
-    }
+    q->outcome.refusal = page->refusal;
+    q->outcome.count += page->done_count - page->failed_count;
+    q->outcome.failed += page->failed_count;
+    q->outcome.skipped += page->skipped_count;
+    q->from = page->last_id + 1;
+    if (page->done_count > 0 &&
+        errand_run_each(q->broker, queue_put_purge, q->queue, page->done, page->done_count, nullptr) != ST_OK)
+        q->outcome.refusal = "the retried dead letters could not be deleted";
+    seen = page->done_count + page->skipped_count;
     page_free(page);
-    return done;
+    return seen;
 }
 
 /* Those that fail again come behind the ones that are there now. */
-uint64_t rule_retry(const struct broker *b, const char *rule_id, uint64_t n, const char **refusal)
+struct retry_outcome rule_retry(const struct broker *b, const char *rule_id, uint64_t n)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* two requests must not run the same letter */
     struct sink           *s = failed_inputs_of(rule_id);
     struct retry_request   q = { .broker = b, .rule_id = rule_id, .queue = s ? s->queue : nullptr, .only = n, .from = n };
-    uint64_t               retried = 0, wanted, some;
+    uint64_t               seen = 0, wanted, some;
 
     (void)pthread_mutex_lock(&lock);
     wanted = n || !s ? 1 : atomic_load(&s->queue->failed);
     do {
-        some = retry_some(&q, (unsigned)min_u64(wanted - retried, PAGE_COUNT));
-        retried += some;
-    } while (some > 0 && retried < wanted && !q.refusal);
+        some = retry_some(&q, (unsigned)min_u64(wanted - seen, PAGE_COUNT));
+        seen += some;
+    } while (some > 0 && seen < wanted && !q.outcome.refusal);
     (void)pthread_mutex_unlock(&lock);
-    *refusal = q.refusal;
-    return retried;
+    return q.outcome;
 }

@@ -431,6 +431,8 @@ static const struct ctl_command commands[] = {
     { "connectors list",    "",            "List connectors and their status",     0, 0, ctl_parts_list },
     { "actions list",       "",            "List actions and their status",        0, 0, ctl_parts_list },
     { "actions dead-letters", "<id> [<after>]", "Show 100 dead letters of an action or of rule:ID, after the one with this ID", 1, 2, ctl_action_dead_letters },
+    { "actions retry",      "<id>",        "Retry all dead letters of an action or of rule:ID", 1, 1, ctl_action_dead_letters },
+    { "actions delete-dead-letters", "<id>", "Delete all dead letters of an action or of rule:ID", 1, 1, ctl_action_dead_letters },
     { "actions orphans",    "",            "List queues that have records and no action", 0, 0, ctl_orphans_list },
     { "actions move",       "<id> <to>",   "Move an orphaned queue to the action <to>, which sends it", 2, 2, ctl_orphans_move },
     { "actions purge",      "<id>",        "Discard an orphaned queue with its dead letters", 1, 1, ctl_orphans_purge },

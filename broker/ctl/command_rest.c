@@ -492,12 +492,20 @@ void ctl_parts_list(const struct ctl_request *r, struct ctl_reply *reply)
     list(r, reply, path, "None.", line_part);
 }
 
+/* dead-letters, retry or delete-dead-letters: the second word says which. */
 void ctl_action_dead_letters(const struct ctl_request *r, struct ctl_reply *reply)
 {
     char   *id = ctl_escaped(r->args[0]), *after = ctl_escaped(r->arg_count > 1 ? r->args[1] : "0");
     json_t *answer = NULL;
+    bool    ok;
 
-    if (ctl_rest(r, reply, &answer, "GET", NULL, "/actions/%s/failed?after=%s", id, after))
+    if (strcmp(r->words[1], "retry") == 0)
+        ok = ctl_rest(r, reply, &answer, "POST", NULL, "/actions/%s/failed/retry", id);
+    else if (strcmp(r->words[1], "delete-dead-letters") == 0)
+        ok = ctl_rest(r, reply, &answer, "DELETE", NULL, "/actions/%s/failed", id);
+    else
+        ok = ctl_rest(r, reply, &answer, "GET", NULL, "/actions/%s/failed?after=%s", id, after);
+    if (ok)
         ctl_print_json(reply, answer);
     free(after);
     free(id);

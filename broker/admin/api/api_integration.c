@@ -16,6 +16,7 @@
 #include "broker/admin/settings/settings.h"
 #include "broker/core/broker.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/expr/json_text.h"
 #include "conf/settings/hocon/edit.h"
 
 static const char *const roots[] = { "connectors", "actions", "sources" };
@@ -637,7 +638,20 @@ void api_action_metrics_reset(struct call *c)
     reply_nothing(c);
 }
 
-/* Each node has its own. */
+static bool names_missing_rule(const struct call *c)
+{
+    const struct view prefix = VIEW("rule:");
+
+    if (!view_starts_with(c->path[0], prefix))
+        return false;
+    for (size_t i = 0; i < c->conf->rule_engine.rules_count; i++) {
+        if (view_eq_str(view_skip(c->path[0], prefix.len), c->conf->rule_engine.rules[i].id))
+            return false;
+    }
+    return true;
+}
+
+/* Each node has its own. Those of a rule outlive it. */
 void api_action_failed(struct call *c)
 {
     json_t *page, *rows, *others, *row;
@@ -660,30 +674,66 @@ void api_action_failed(struct call *c)
         (void)json_object_update_missing(page, json_object_get(row, "document"));    /* truncated */
     }
     json_decref(others);
-    reply_json(c, 200, page);
+    if (json_array_size(rows) > 0 || c->request->relayed || call_query_number(c, "after", 0) > 0 ||
+        !names_missing_rule(c)) {
+        reply_json(c, 200, page);
+        return;
+    }
+    json_decref(page);
+    reply_error(c, 404, "NOT_FOUND", "There is no such rule, and it has left no dead letters: %s", c->path[0].p);
+}
+
+/* The refusal may be borrowed from `others`. */
+static void add_other_outcomes(struct retry_outcome *sum, const json_t *others)
+{
+    for (size_t i = 0; i < json_array_size(others); i++) {
+        const json_t *part = json_object_get(json_array_get(others, i), "document");
+
+        sum->count += json_unsigned_at(part, "count");
+        sum->failed += json_unsigned_at(part, "failed");
+        sum->skipped += json_unsigned_at(part, "skipped");
+        if (!sum->refusal)
+            sum->refusal = json_string_value(json_object_get(part, "refusal"));
+    }
+}
+
+static json_t *count_if_any(uint64_t n)
+{
+    return n > 0 ? json_integer((json_int_t)n) : nullptr;
+}
+
+/* `is_part`: another node adds it to its answer, and would ignore an error. */
+static void reply_outcome(struct call *c, const struct retry_outcome *o, bool is_part)
+{
+    if (!is_part && (o->refusal || (o->count == 0 && o->failed + o->skipped > 0)))
+        reply_error(c, 409, "CONFLICT",
+                    "%s (%llu succeeded, %llu failed again, %llu skipped as outside the rule's FROM)",
+                    o->refusal ? o->refusal : "the rule has taken none of its dead letters, and they stay",
+                    (unsigned long long)o->count, (unsigned long long)o->failed, (unsigned long long)o->skipped);
+    else
+        reply_json(c, 200, json_pack("{s:I, s:o*, s:o*, s:s*}", "count", (json_int_t)o->count, "failed", count_if_any(o->failed),
+                                     "skipped", count_if_any(o->skipped), "refusal", o->refusal));
 }
 
 /* One of the node that is asked or named, or all there are. */
 static void treat_failed(struct call *c, bool is_retry)
 {
     enum { WAIT_MS = 120000 }; /* a retry writes every record to the log again */
-    uint64_t    id = call_query_number(c, "id", 0), count;
-    const char *node = call_query(c, "node").p, *refusal = nullptr;
-    json_t     *others, *one;
-    size_t      i;
+    uint64_t             id = call_query_number(c, "id", 0);
+    const char          *node = call_query(c, "node").p;
+    struct retry_outcome outcome = { .count = 0 };
+    json_t              *others;
 
     if ((node && elsewhere_by_name(c, node, WAIT_MS)) || elsewhere_by_query(c))
         return;
-    count = is_retry ? bridge_retry_failed(c->broker, c->path[0], id, &refusal)
-                     : bridge_purge_failed(c->broker, c->path[0], id);
-    others = id || node ? NULL : elsewhere_documents_within(c, NULL, NULL, WAIT_MS);
-    json_array_foreach(others, i, one)
-        count += (uint64_t)json_integer_value(json_object_get(json_object_get(one, "document"), "count"));
-    json_decref(others);
-    if (refusal)
-        reply_error(c, 409, "CONFLICT", "%s (%llu dead letters were retried)", refusal, (unsigned long long)count);
+    if (is_retry)
+        outcome = bridge_retry_failed(c->broker, c->path[0], id);
     else
-        reply_json(c, 200, json_pack("{s:I}", "count", (json_int_t)count));
+        outcome.count = bridge_purge_failed(c->broker, c->path[0], id);
+    others = id || node ? NULL : elsewhere_documents_within(c, NULL, NULL, WAIT_MS);
+    add_other_outcomes(&outcome, others);
+    reply_outcome(c, &outcome, c->request->relayed && !node);
+    json_decref(others);
 }
 
 void api_action_failed_retry(struct call *c) { treat_failed(c, true); }

@@ -327,16 +327,8 @@ void api_rule_change(struct call *c) { settings_update(c, show_rule, change); }
 
 void api_rule_delete(struct call *c)
 {
-    if (c->request->relayed) {    /* its settings have gone everywhere; each node has dead letters of its own */
-        reply_nothing(c);
-    } else {
-        notices_rule_deletion(c, c->path[0]);
-        settings_change(c, remove_one);
-    }
-    if (c->response->status != 204)
-        return;
-    bridge_forget_rule(c->broker, c->path[0].p);
-    elsewhere_too(c);
+    notices_rule_deletion(c, c->path[0]);
+    settings_change(c, remove_one);
 }
 
 /* ---- the engine ---- */

@@ -257,9 +257,13 @@ static void preview_bundle_upload(struct preview *p)
 
 static void preview_rule_deletion(struct preview *p)
 {
-    if (json_integer_at(json_object_get(read_resource(p, "/rules/", p->call->path[0], "/metrics"), "metrics"),
-                        "state.max_bytes") > 0)
+    const json_t *metrics = json_object_get(read_resource(p, "/rules/", p->call->path[0], "/metrics"), "metrics");
+
+    if (json_integer_at(metrics, "state.max_bytes") > 0)
         say(p, json_string("Its open windows and its history are discarded, without a result."));
+    if (json_integer_at(metrics, "dead_letters") > 0)
+        say(p, json_sprintf("It leaves %s, which a new rule with this ID can retry.",
+                            amount_of(json_object_get(metrics, "dead_letters"), "dead letter").text));
 }
 
 static void preview_collection_deletion(struct preview *p)

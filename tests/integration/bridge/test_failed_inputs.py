@@ -69,7 +69,8 @@ def test_acknowledged_inputs_survive_a_kill_and_reach_only_the_corrected_rule(wr
             eventually(lambda: "action_dead_letters/rule:f" in b.alarms())
             assert b.api.get("/orphaned_queues").json["data"] == []
 
-            assert retry(b.api, "f", id=kept[0]["id"]).json == {"count": 1}
+            answer = retry(b.api, "f", id=kept[0]["id"])
+            assert answer.status == 409 and "0 succeeded, 1 failed again" in answer.json["message"]
             assert retry(b.api, "f", id=kept[0]["id"]).json == {"count": 0}
             again = letters(b.api, "f")[-1]
             assert (again["attempts"], again["first_at"], again["record"]) == (2, kept[0]["first_at"], kept[0]["record"])
@@ -93,14 +94,15 @@ def test_a_retry_runs_only_the_action_that_failed_and_feeds_later_rules():
         b.write_conf(b.conf_file.read_text().replace('payload FROM "in"', 'base64_encode(payload) AS payload FROM "in"'))
         ok(b, "conf", "reload")
         assert json.loads(ok(b, "actions", "dead-letters", "rule:f"))["data"][0]["record"]["input"]["topic"] == "in"
-        assert retry(b.api, "f").json == {"count": 1}
+        eventually(lambda: "`ctl actions retry rule:f`" in b.api.get("/alarms").text)
+        assert json.loads(ok(b, "actions", "retry", "rule:f")) == {"count": 1}
         b.publish("plc", ("out/end", "end"))
         got = sorted((m.topic, m.payload) for m in (reader.message() for _ in range(3)))
         assert got == [("out/end", b"end"), ("out/json", b'{"payload":"sEM="}'), ("out/later", b"seen")]
         assert b.api.get("/mqtt/retainer/message/out%2Fjson").status == 404    # it may be older than the retained value
 
 
-def test_letters_stay_while_the_rule_cannot_take_them_and_go_with_the_rule():
+def test_letters_stay_while_the_rule_cannot_take_them_and_outlive_the_rule():
     with DataPath() as b, subscriber(b, "out") as reader:
         action = {"function": "republish", "args": {"topic": "out", "payload": "${topic}", "qos": 1}}
         assert b.api.post("/rules", {"id": "f", "sql": 'SELECT payload.t AS t FROM "a", "b"', "actions": [action]}).status == 201
@@ -112,15 +114,29 @@ def test_letters_stay_while_the_rule_cannot_take_them_and_go_with_the_rule():
         assert answer.status == 409 and "window" in answer.json["message"]
         assert b.api.put("/rules/f", {"sql": 'SELECT topic FROM "b"', "enable": False}).status == 200
         assert "disabled" in retry(b.api, "f").json["message"]
-        assert b.api.delete("/rules/f", dry_run="true").status == 200 and len(letters(b.api, "f")) == 2
+        assert "leaves 2 dead letters" in b.api.delete("/rules/f", dry_run="true").text
 
         assert b.api.put("/rules/f", {"enable": True}).status == 200
-        assert retry(b.api, "f").json == {"count": 2}
+        assert retry(b.api, "f").json == {"count": 1, "skipped": 1}
         assert reader.message().payload == b"b"    # the rule no longer selects the other topic
-        correct(b.api, "f", 'SELECT payload.t AS t FROM "b"')
-        b.publish("plc", ("b", "{"))
-        assert len(letters(b.api, "f")) == 1
-        assert b.api.delete("/rules/f").status == 204 and letters(b.api, "f") == []
+        assert "1 skipped" in retry(b.api, "f").json["message"]
+        assert b.api.delete("/rules/f").status == 204
+        b.restart()
+        assert len(letters(b.api, "f")) == 1 and "does not exist" in retry(b.api, "f").json["message"]
+        assert b.api.post("/rules", {"id": "f", "sql": 'SELECT topic FROM "a"', "actions": []}).status == 201
+        assert retry(b.api, "f").json == {"count": 1} and letters(b.api, "f") == []
+        assert b.api.delete("/rules/f").status == 204 and b.api.get("/actions/rule:f/failed").status == 404
+
+
+def test_a_retry_passes_pages_of_skipped_letters_and_repeats_a_whole_foreach():
+    with DataPath() as b, subscriber(b, "out") as reader:
+        action = {"function": "republish", "args": {"topic": "out", "payload": "${r}", "qos": 1}}
+        assert b.api.post("/rules", {"id": "f", "sql": 'FOREACH payload.a AS e DO 10 div e AS r FROM "a", "b"', "actions": [action]}).status == 201
+        b.publish("plc", *[("a", "{")] * 120, ("b", "{"), ("b", '{"a": [1, 0, 2]}'))
+        correct(b.api, "f", 'FOREACH payload.a AS e DO e AS r FROM "b"')
+        assert retry(b.api, "f").json == {"count": 1, "failed": 1, "skipped": 120}
+        assert [reader.message().payload for _ in range(5)] == [b"10", b"5", b"1", b"0", b"2"]
+        assert json.loads(ok(b, "actions", "delete-dead-letters", "rule:f")) == {"count": 121}
 
 
 def test_a_rule_that_always_fails_refuses_nobody_and_keeps_to_a_tenth_of_the_volume():
@@ -143,6 +159,8 @@ def test_any_node_lists_and_retries_the_letters_of_all():
             with Client(nodes[n].port()) as c:
                 assert c.connect("plc").code == 0 and c.publish("in", f"bad {n}", qos=1).code < 0x80
         assert len({row["node"] for row in letters(api, "f")}) == 2 and counts(api, "f") == (2, 0)
-        correct(api, "f", 'SELECT payload AS v FROM "in"')
+        assert "2 failed again" in retry(api, "f").json["message"]
+        assert api.delete("/rules/f").status == 204 and len(letters(api, "f")) == 2
+        assert api.post("/rules", {"id": "f", "sql": 'SELECT payload AS v FROM "in"', "actions": ["http:a"]}).status == 201
         assert retry(api, "f").json == {"count": 2} and letters(api, "f") == []
         eventually(lambda: {body["v"] for body in bodies(server, "/a")} == {"bad 1", "bad 2"})
