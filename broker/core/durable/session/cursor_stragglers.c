@@ -16,6 +16,7 @@
 
 enum {
     OVERTAKEN_BY = LOOK_AHEAD / 4,
+    PASSING_MAX_BYTES = 4 * MIB,
     STRAGGLER_AGE_S = 3, /* a retry resets the age, at most every 5 s */
     COMMAND_OVERHEAD_MAX = 512,
 };
@@ -46,7 +47,12 @@ static bool is_overtaken(const struct durable_cursor *c)
 
     for (size_t i = 0; c->done && i < CURSOR_BITMAP_MAX; i++)
         done += __builtin_popcount(c->done[i]);
-    return done >= OVERTAKEN_BY;
+    return done >= OVERTAKEN_BY || c->passing_bytes > PASSING_MAX_BYTES;
+}
+
+static bool has_to_pass(const struct durable_cursor *c, uint64_t n)
+{
+    return n > c->base + LOOK_AHEAD || c->passing_bytes > PASSING_MAX_BYTES;
 }
 
 /* NULL: the oldest open message is no straggler, or is being copied. Age counts where few messages can overtake it: in
@@ -147,9 +153,9 @@ bool cursor_pass_stragglers(struct durable_cursor *c, uint64_t n)
     uint64_t                base = c->base;
     struct origin          *o;
 
-    if (LIKELY(n <= base + LOOK_AHEAD) || !may_store_rows(ds))
+    if (LIKELY(!has_to_pass(c, n)) || !may_store_rows(ds))
         return false;
-    while (n > c->base + LOOK_AHEAD && (o = oldest_straggler(c)) != NULL) {
+    while (has_to_pass(c, n) && (o = oldest_straggler(c)) != NULL) {
         if (fits_row(ds, open_message(ds, o)))
             move_into_row(c, o);
         else

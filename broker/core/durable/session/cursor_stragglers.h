@@ -4,8 +4,9 @@
  *
  * A cursor records only LOOK_AHEAD ordinals beyond its oldest open one. At that limit, one command copies the straggler into its
  * W row and marks it as done in the cursor. It stays in the window, and is sent again on every connection until it is acknowledged.
+ * The same happens once 4 MiB have passed it, because the index keeps everything above the cursor's base.
  *
- * A payload that is too large for one command is first stored in parts, one command at a time, while the cursor waits. The W row then
+ * A payload that is too large for one command is first stored in parts, one command at a time. The W row then
  * has only its size. Until that row is stored, the index keeps the message, so a copy may end at any point. Parts need cluster level 15.
  *
  * Threads    the session's worker.

@@ -71,6 +71,7 @@ static void shift_done(struct durable_cursor *c, uint64_t by)
 
     if (!c->done)
         return;
+    c->passing_bytes = 0;
     memcpy(old, c->done, sizeof(old));
     memset(c->done, 0, sizeof(old));
     for (uint64_t i = by; i < LOOK_AHEAD; i++) {
@@ -539,6 +540,8 @@ bool cursor_send(struct durable_cursor *c, const struct feed_message *fm)
     origin = origins_add(&ds->origins, packet_id);
     origin->cursor = c;
     origin->n = fm->n;
+    if (UNLIKELY(c->done != NULL) && !c->sub->is_stream) /* a stream keeps its messages anyway */
+        c->passing_bytes += message_size(m);
     if (m->payload_len > BLOB_PART_MAX)
         ds->big_id = packet_id;
     if (d.qos == 2)

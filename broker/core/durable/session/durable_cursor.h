@@ -48,6 +48,7 @@ struct durable_cursor {
     struct withheld      *withheld;      /* durable_withheld.c; NULL while it has passed over no message */
     struct cursor_summary *summary;      /* durable_queue.h; or NULL */
     struct feed_message  *held;          /* next, next + 1 ... in order */
+    size_t                passing_bytes; /* sent while `done` was set, since the base last rose */
     uint32_t              held_first;
     uint32_t              held_count;
     uint32_t              held_capacity;
