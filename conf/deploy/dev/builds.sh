@@ -184,7 +184,7 @@ build_for_stages() {
                 build_preset release mainspring "${tools[@]}"
                 unpack_release "$LAST_RELEASE"
                 build_last_release ;;
-            overload | guarantees) build_preset release mainspring "${tools[@]}" "${FAULT_LIBRARIES[@]}" ;;
+            overload | matrix | guarantees) build_preset release mainspring "${tools[@]}" "${FAULT_LIBRARIES[@]}" ;;
             tsan-cluster) build_preset tsan mainspring ;;
             factory) build_for_factory ;;
         esac

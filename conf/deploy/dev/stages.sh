@@ -219,8 +219,13 @@ test_factory_slice() {
 
 # A short case of each long test that docs/evaluate/guarantees.md cites.
 test_guarantees() {
+    local matrix=tests/long/test_delivery_matrix.py
+
     run_pytest guarantees build/release/mainspring -n "$(nproc)" tests/long/test_soak_slice.py tests/long/test_default_ledger.py \
         "tests/long/test_exactly_once_under_faults.py::test_each_message_has_one_key_while_nodes_are_killed[true]" \
+        $matrix::test_every_kind_of_sender_and_receiver_has_its_row \
+        "$matrix::test_a_receiver_in_trouble_harms_only_itself["{broker-action-full,three_gateways-link-full}"]" \
+        "$matrix::test_a_receiver_in_trouble_harms_only_itself[gateway-"{session-stuck,queue-short_disk}"]" \
         tests/long/test_full_volumes.py::test_a_queue_gives_space_back_while_it_drains \
         "tests/long/test_overload_table.py::test_an_overloaded_node_serves_clients_and_loses_nothing_durable[queue-large-gateway]"
 }
