@@ -29,12 +29,14 @@ static struct needed_setting *offer(struct needed_settings *n, enum obstacle obs
 
 /* ---- EMQX ---- */
 
-/* A move from a running EMQX compares the listeners one by one, so its report names each. True: the chosen setting also
+/* A move from a running EMQX compares the listeners one by one, so its report names each. True: a written or chosen setting also
  * opens what no rule covers. */
 static bool find_logins(struct needed_settings *n, const struct conf *conf)
 {
     char key[400];
 
+    if (conf->edge.allow_anonymous == CONF_ANONYMOUS_ON && conf->authentication_count == 0)
+        return true;
     if (n->open && obstacles_lacks_logins(conf) && obstacle_is_present(OBSTACLE_ANONYMOUS, conf, n->source)) {
         offer(n, OBSTACLE_ANONYMOUS, "edge.allow_anonymous", "true", "EMQX asks for no login without an authenticator",
               "all listeners, and all topics that no rule denies, to anybody, until you add an authenticator");
@@ -147,7 +149,9 @@ static void print_needless_names(const struct needed_settings *n, struct buffer 
         for (size_t i = 0; i < n->count; i++)
             is_offered |= strcmp(n->items[i].obstacle, obstacle_name(o)) == 0;
         if (is_named(n, obstacle_name(o)) && !is_offered)
-            buffer_printf(out, "  `--open %s` changes nothing: your own settings decide this.\n", obstacle_name(o));
+            buffer_printf(out,
+                          "  `--open %s` changes nothing: these settings have no such obstacle that it may remove.\n",
+                          obstacle_name(o));
     }
 }
 

@@ -192,7 +192,7 @@ static bool needs_written_allow_anonymous(const struct conf *conf)
     return false;
 }
 
-/* It may be a misspelt allow_anonymous = false. */
+/* It may be a misspelt allow_anonymous = false, so no command opens the listeners: the owner has to read the key. */
 static bool has_unknown_key_in_auth(const struct conf *conf)
 {
     for (size_t i = 0; i < conf->edge.unknown_guards_count; i++) {
@@ -204,9 +204,11 @@ static bool has_unknown_key_in_auth(const struct conf *conf)
 
 static bool is_present_for_nanomq(enum obstacle obstacle, const struct conf *conf, const struct nanomq *nanomq)
 {
+    if (has_unknown_key_in_auth(conf) && obstacle != OBSTACLE_API)
+        return false;
     if (obstacle == OBSTACLE_ANONYMOUS)
         return (obstacles_is_local_for_lack_of_file(conf) && conf->authentication_count == 0) ||
-               (needs_written_allow_anonymous(conf) && !has_unknown_key_in_auth(conf));
+               needs_written_allow_anonymous(conf);
     if (obstacle == OBSTACLE_API)
         return obstacles_runs_in_image() && !nanomq_file(nanomq) && conf->edge.rest.enable &&
                strcmp(conf->edge.rest.bind.host, "127.0.0.1") == 0;

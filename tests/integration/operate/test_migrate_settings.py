@@ -206,15 +206,16 @@ def test_the_report_says_what_each_name_has_opened(folder_of):
     assert "`--open topics`" not in said and "`--open certificates` changes nothing" in said
     assert re.findall(r"^  (\S+) = ", b.conf_file.read_text(), re.M) == [
         "edge.allow_anonymous", "dashboard.listeners.http.bind", "dashboard.listeners.http.behind_tls"]
+    assert "`--open topics`" not in migrate(b).stdout
 
 
-def test_a_misspelt_guard_gets_no_offer_of_anonymous_clients():
+def test_no_command_opens_what_a_misspelt_key_in_auth_has_closed():
     b = Gateway('listeners.tcp.bind = "0.0.0.0:1883"\nauth { alow_anonymous = false, password { plc = pw } }\n')
     try:
-        command = named_command(check(b))
-        assert command[-2:] == ["--open", "unknown-keys"]
-        program(b, *command)
-        assert "allow_anonymous = true" not in b.conf_file.read_text() and not check(b).splitlines()[-1].startswith("0 errors")
+        text = b.conf_file.read_text()
+        assert "auth.alow_anonymous" in check(b) and not named_command(check(b))
+        program(b, "migrate", "--from", "nanomq", *b.where, "--open", "anonymous,unknown-keys")
+        assert b.conf_file.read_text() == text
     finally:
         shutil.rmtree(b.folder)
 
@@ -261,7 +262,7 @@ def test_a_nanomq_conf_with_a_bridge_and_unknown_keys(env):
         said = site.follow_advice("anonymous,unknown-keys")
         assert site.result() == "works"
         assert (len(variables_in(said)), b.conf_file.read_text() == text) == ((2, True) if env else (0, False))
-        b.conf_file.write_text(b.conf_file.read_text() + "\nauth.only_from = plant\n")
+        b.conf_file.write_text(b.conf_file.read_text() + "\nlisteners.only_from = plant\n")
         assert "every MQTT client is refused" in check(b)
         b.env.update(variables_in(program(b, *named_command(check(b))).stdout))
         assert check(b).splitlines()[-1].startswith("0 errors")
