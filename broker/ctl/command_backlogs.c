@@ -46,7 +46,8 @@ static void add_actions(const struct ctl_request *r, json_t *rows)
     }
     (void)ctl_rest_get(r, true, &orphans, "/orphaned_queues");
     json_array_foreach(json_object_get(orphans, "data"), i, row)
-        add_holder(rows, json_sprintf("deleted action %s", json_text_at(row, "id")), json_integer_at(row, "queuing_bytes"),
+        add_holder(rows, json_sprintf("deleted action %s", json_text_at(row, "id")),
+                   json_integer_at(row, "queuing_bytes"),
                    json_integer_at(row, "queuing") + json_integer_at(row, "failed_records"),
                    json_sprintf("ctl actions purge %s", json_text_at(row, "id")));
     json_decref(orphans);

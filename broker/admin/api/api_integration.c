@@ -706,7 +706,7 @@ static json_t *count_if_any(uint64_t n)
 static void reply_outcome(struct call *c, const struct retry_outcome *o, bool is_part)
 {
     if (!is_part && (o->refusal || (o->count == 0 && o->failed + o->skipped > 0)))
-        reply_error(c, 409, "CONFLICT",
+        reply_error(c, 409, "BAD_REQUEST",
                     "%s (%llu succeeded, %llu failed again, %llu skipped as outside the rule's FROM)",
                     o->refusal ? o->refusal : "the rule has taken none of its dead letters, and they stay",
                     (unsigned long long)o->count, (unsigned long long)o->failed, (unsigned long long)o->skipped);

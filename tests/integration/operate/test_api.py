@@ -196,7 +196,7 @@ def test_unknown_paths_methods_and_what_is_not_built(api):
 
 def test_codes_of_errors_are_explained(api):
     sources = "".join(f.read_text() for f in (Path(__file__).parents[3] / "broker/admin").rglob("*.c"))
-    sources = re.sub(r'getenv\("\w+"\)', "", sources)
+    sources = re.sub(r'getenv\("\w+"\)|variable = "\w+"', "", sources)
     known = {row["code"] for row in api.get("/error_codes").json}
     assert set(re.findall(r'"([A-Z]+(?:_[A-Z]+)+)"', sources)) | {"FORBIDDEN"} <= known
     assert api.get("/error_codes/NOT_FOUND").json["description"] and api.get("/error_codes/NO_SUCH").status == 404
