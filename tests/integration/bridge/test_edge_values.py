@@ -73,6 +73,7 @@ def plant(request, targets):
         yield Plant(stack, targets, request.param)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("store", STORES, ids=lambda store: store.name.removeprefix("values_"))
 def test_a_store_has_each_value_or_a_dead_letter_that_it_cannot_hold(plant, targets, store):
     stored, refused = defaultdict(list), {}
@@ -93,6 +94,7 @@ def test_a_store_has_each_value_or_a_dead_letter_that_it_cannot_hold(plant, targ
     assert [(*plant.sent[n], reason) for n, reason in refused.items() if store.holds(plant.sent[n][1])] == []
 
 
+@pytest.mark.slow
 def test_a_sparkplug_host_gets_each_value_of_a_device(plant):
     sources = [source for source in plant.sources if type(source) in DRIVERS and type(source) is not Hbm]    # its window is JSON text
     waiting = {f"in/{source.name}/{n}" for source in sources for n in source.values}

@@ -161,7 +161,7 @@ class ThingsPro(Source):
         kind: ("uint" if kind[0] == "u" else "int") + kind[1:] for kind in INTEGERS}
 
     def start(self):
-        return "driver = thingspro, source_topic = moxa"
+        return "driver = thingspro, source_topic = moxa, period = 1h"    # it sends once, and must not count as silent
 
     def tag(self, n, value):
         return f'address = "meter/t{n}"'
