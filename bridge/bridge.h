@@ -82,7 +82,9 @@ MUST_USE enum status bridge_forget_action(const struct broker *b, struct view ac
 bool bridge_has_action(struct view action);
 /* The queues that this node would send if their actions existed: [{ id, queuing, queuing_bytes, failed_records, backlog_age_ms }]. */
 MUST_USE json_t *bridge_orphaned_queues(void);
-/* Moves a part of such a queue to that of the existing action `to`, as queue_move() does. *left: what it still has. */
+/* The dead letters of rules on this node, also of deleted rules: [{ id, count, bytes }]. */
+MUST_USE json_t *bridge_failed_inputs(void);
+/* Moves a part of an orphaned queue to that of the existing action `to`, as queue_move() does. *left: what it still has. */
 MUST_USE enum status bridge_move_queue(struct broker *b, struct view action, struct view to, uint64_t *moved,
                                        uint64_t *left);
 /* Its counters begin at 0 again; false: there is no such action. */

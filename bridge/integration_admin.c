@@ -218,6 +218,21 @@ json_t *bridge_orphaned_queues(void)
     return rows;
 }
 
+static void add_if_failed_inputs(void *rows, struct sink *s)
+{
+    if (s->queue && queue_is_of_failed_inputs(view_of(s->id)))
+        (void)json_array_append_new(rows, json_pack("{s:s, s:I, s:I}", "id", s->id, "count", (json_int_t)s->queue->failed,
+                                                    "bytes", (json_int_t)s->queue->failed_bytes));
+}
+
+json_t *bridge_failed_inputs(void)
+{
+    json_t *rows = json_array();
+
+    sinks_each(add_if_failed_inputs, rows);
+    return rows;
+}
+
 enum status bridge_move_queue(struct broker *b, struct view action, struct view to, uint64_t *moved, uint64_t *left)
 {
     struct sink        *from = sink_find(action);

@@ -1,4 +1,5 @@
 /* api_monitor.c - how the node does now, and how it did. */
+#include "bridge/bridge.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/metrics/monitor.h"
 #include "broker/admin/metrics/part_history.h"
@@ -113,8 +114,8 @@ void api_stored_bytes(struct call *c)
 {
     const struct durable_store *disk = c->broker->state->disk;
 
-    reply_json(c, 200, json_pack("{s:I, s:I}", "retained", (json_int_t)durable_store_retained_bytes(disk), "files",
-                                 (json_int_t)durable_store_file_bytes(disk)));
+    reply_json(c, 200, json_pack("{s:I, s:I, s:o}", "retained", (json_int_t)durable_store_retained_bytes(disk), "files",
+                                 (json_int_t)durable_store_file_bytes(disk), "rules", bridge_failed_inputs()));
 }
 
 void api_monitor_backlogs(struct call *c)

@@ -3,6 +3,7 @@
 
 #include <ctype.h>
 
+#include "broker/core/durable/session/durable_import.h"
 #include "broker/lib/expr/json_text.h"
 #include "storage/shard/collection/collection_command.h"
 
@@ -58,11 +59,13 @@ void backlog_holder_describe(json_t *row)
         backlog_holder_print(&words, text);
         (void)json_object_set_new(row, "holder", json_text(buffer_view(&words)));
         buffer_clear(&words);
+    } else if (view_starts_with(text, VIEW(IMPORT_PREFIX))) {
+        (void)json_object_set_new(row, "holder", json_string("imported messages of a session"));
     }
     buffer_printf(&words, "ctl %s ", kind ? kind->command : "clients kick");
     print_shell_word(&words, kind ? collection_text_name(text) : client_id.p ? client_id : VIEW("CLIENTID"));
     if (!kind && (!client_id.p || json_object_get(row, "other_offline_clients")))
-        buffer_printf(&words, " # for each subscriber that has not read it");
+        buffer_printf(&words, " # for each subscriber that has not read it; see ctl subscriptions list");
     (void)json_object_set_new(row, "freed_by", json_text(buffer_view(&words)));
     buffer_fini(&words);
 }

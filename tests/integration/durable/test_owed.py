@@ -99,6 +99,15 @@ def test_an_unsubscribed_filter_stores_nothing_new_and_is_no_subscriber(size):
         assert rest_of(b, "gone", 20) == owed
 
 
+@pytest.mark.slow
+def test_a_group_of_a_cluster_ends_soon_after_its_last_member_has_unsubscribed():
+    with brokers(3) as (b, last, _), session(last, "member") as member:
+        member.subscribe(f"$share/g/{FILTER}", 1)
+        assert burst(b, [b"owed"]) == {0}
+        assert member.unsubscribe(f"$share/g/{FILTER}").codes == [0]
+        eventually(lambda: burst(last, [b"later"]) == {NO_SUBSCRIBERS}, 50, pause=1)    # the search for filters without readers takes 60 s
+
+
 @pytest.mark.parametrize("size", [1, THREE])
 def test_an_unsubscribed_session_does_not_hold_what_another_one_has_read(size):
     owed = [b"owed %d" % number for number in range(20)]
@@ -213,6 +222,7 @@ ACTION = """
 connectors.http.mes { url = "http://127.0.0.1:1" }
 actions.http.mes { connector = mes, parameters { method = post, path = "/" } }
 rule_engine.rules.all { sql = "SELECT * FROM \\"plant/#\\"", actions = ["http:mes"] }
+rule_engine.rules.broken { sql = "SELECT json_decode(payload) AS v FROM \\"other\\"", actions = [{ function = console }] }
 """
 
 
@@ -229,7 +239,9 @@ def test_ctl_names_each_holder_with_a_command_that_frees_it():
             laptop.disconnect()
         burst(b, bulk(20))
         burst(b, [b"later"], "$delayed/3600/other")
-        of_ctl = {"stream history": "ctl streams delete history", "queue jobs": "ctl mq delete jobs", FILTER: "ctl clients kick 'Ann'\\''s laptop'"}
+        burst(b, [b"no JSON"], "other")
+        of_ctl = {"stream history": "ctl streams delete history", "queue jobs": "ctl mq delete jobs",
+                  FILTER: "ctl clients kick 'Ann'\\''s laptop'", "dead letters of rule:broken": "ctl actions delete-dead-letters rule:broken"}
         of_rest = {"action http:mes": "repairing its target, or DELETE /api/v5/actions/http:mes",
                    "delayed messages": "DELETE /api/v5/mqtt/delayed/messages/TOPIC"}
         b.hurry_until(lambda: listed() == of_ctl | of_rest)

@@ -25,7 +25,7 @@
 enum {
     ANSWERS_MS = 2000,     /* then a desk begins without those who have not answered */
     EMPTY_MS = 5000,       /* without a member, and the log knows of none either: until it is looked at again, and goes */
-    EMPTY_AGAIN_MS = 60000,    /* ... where it knows of some, or where places are missing */
+    EMPTY_AGAIN_MS = 60000,    /* ... at most, where it knows of some, or where places are missing */
 };
 
 struct desk {
@@ -43,6 +43,7 @@ struct desk {
     uint64_t             begun_ms;
     struct group_leave  *leave;       /* it has no member, and that was looked at; else NULL */
     uint64_t             looked_ms;   /* and when */
+    uint64_t             empty_ms;    /* the first such look */
     bool                 open;        /* gives */
 };
 
@@ -461,14 +462,26 @@ void group_desks_leading(struct group_desks *ds, uint16_t shard)
 
 /* ---- once a second ---- */
 
+/* The log learns of a member's UNSUBSCRIBE some seconds later, so the pauses begin short, and double. */
+static uint64_t pause_ms(const struct desk *k)
+{
+    if (!k->group)
+        return EMPTY_AGAIN_MS;
+    if (group_leave_found_nobody(k->leave))
+        return EMPTY_MS;
+    return min_u64(max_u64(k->looked_ms - k->empty_ms, EMPTY_MS), EMPTY_AGAIN_MS);
+}
+
 /* Durable members that are away are none here, but the log knows them. Where places are missing there is no group to have any: somebody
  * is subscribing, or a crash cut that off, or its end, and nobody else removes what it left. */
 static void leave_if_empty(struct worker *w, struct desk *k)
 {
-    if (!k->leave)
+    if (!k->leave) {
         k->leave = group_leave_new(k->place_count);
-    else if (w->now_ms - k->looked_ms < (k->group && group_leave_found_nobody(k->leave) ? EMPTY_MS : EMPTY_AGAIN_MS))
+        k->empty_ms = w->now_ms;
+    } else if (w->now_ms - k->looked_ms < pause_ms(k)) {
         return;
+    }
     k->looked_ms = w->now_ms;
     group_leave_look(k->leave, w, k->places);
 }

@@ -448,6 +448,18 @@ bool durable_audit_unsubscribed(struct worker *w, uint16_t client_shard, const s
     return true;
 }
 
+void durable_audit_readers_gone(struct worker *w, uint16_t client_shard, struct view freed)
+{
+    struct cursor         c = cursor_of(freed);
+    struct freed_interest x;
+
+    while (stream_worker_of(w) && freed_next(&c, &x)) {
+        struct orphan o = { .fid = x.fid, .token = x.token, .t = x.t, .client_shard = client_shard, .may_go = true };
+
+        stream_timer_start(&farewell_new(&o)->timer, w, HURRIED_ORPHAN_MS, on_subscribers_settled);
+    }
+}
+
 static void remove_orphans(struct audit *a, struct worker *w)
 {
     for (unsigned i = 0; i < a->count; i++) {

@@ -4,7 +4,7 @@
  *
  * Threads    a worker.
  */
-#include "broker/lib/base/base.h"
+#include "broker/lib/base/view.h"
 
 struct sub_place;
 struct worker;
@@ -14,3 +14,5 @@ struct worker;
  * True: it happens at once, and done() follows in a later turn. */
 MUST_USE bool durable_audit_unsubscribed(struct worker *w, uint16_t client_shard, const struct sub_place *place,
                                          void (*done)(void *arg), void *arg);
+/* `freed`: the filters whose last reader in the client shard has gone. Those that have none five seconds later are removed. */
+void durable_audit_readers_gone(struct worker *w, uint16_t client_shard, struct view freed);

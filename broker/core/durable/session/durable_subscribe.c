@@ -15,6 +15,7 @@
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
 #include "broker/core/durable/group/log_group.h"
+#include "broker/core/durable/interest/durable_audit.h"
 #include "broker/core/durable/session/draining.h"
 #include "broker/core/durable/session/stored_suspension.h"
 #include "broker/core/durable/stored.h"
@@ -584,7 +585,9 @@ static void unsub_done(struct durable_request *request, struct worker *w)
     struct durable_session *ds = r->ds;
     bool                    ok = request->proposal.status == ST_OK && request->answer.status == ST_OK;
 
-    if (ok)
+    if (ok && w->broker->durable->membership)
+        durable_audit_readers_gone(w, request->proposal.group, buffer_view(&request->more));
+    else if (ok)
         durable_free_interest(w, request->proposal.group, buffer_view(&request->more));
     if (r->done)
         r->done(r->arg, w, ok && ds->session);
