@@ -147,7 +147,7 @@ void device_clear_notes(struct device *d);
 /* ---- requests ---- */
 
 enum request_kind {
-    REQUEST_WRITE,  /* write `value` to a tag, or call its method with `value` as the arguments */
+    REQUEST_WRITE,  /* do `writes`, in their order */
     REQUEST_READ,   /* read `tags` once; they have passed check_tag(), and need not be configured */
     REQUEST_BROWSE, /* list the children of `address`; "" is the root */
     REQUEST_TRUST,  /* pin the certificate that the device offered last, and connect again at once */
@@ -157,11 +157,22 @@ enum request_kind {
 /* The tag was added, or has changed so that it starts again. */
 #define DEVICE_NEW_TAG UINT32_MAX
 
+/* Writes `value` to a tag, or calls its method with `value` as the arguments. */
+struct tag_write {
+    uint32_t               tag;      /* an index */
+    const json_t          *value;    /* raw; JSON null if the command has none. Convert it with tag_value_from_json(). */
+    const struct rounding *rounding; /* for tag_value_from_json(); NULL unless the tag is scaled */
+};
+
+constexpr uint32_t NO_WRITE = UINT32_MAX;
+
+/* A driver converts all of `writes` before it sends the first, stops at the first failure, and serves no other request meanwhile. */
 struct request {
     enum request_kind kind;
-    uint32_t          tag;    /* WRITE: an index */
-    const json_t     *value;  /* WRITE: raw; JSON null if the command has none. Convert it with tag_value_from_json(). */
-    const struct rounding *rounding; /* WRITE: for tag_value_from_json(); NULL unless the tag is scaled */
+    const struct tag_write *writes; /* WRITE: at least one */
+    uint32_t          write_count;
+    uint32_t          written;      /* WRITE: the driver counts those that the device has confirmed */
+    uint32_t          failed_write; /* WRITE: the driver sets the position of one that is refused or fails; else NO_WRITE */
     const struct tag *tags;   /* READ, CHANGE */
     uint32_t          tag_count;
     const uint32_t   *old_indexes; /* CHANGE: for each of `tags`, its index so far, or DEVICE_NEW_TAG */
@@ -177,6 +188,8 @@ struct request *device_next_request(struct device *d);
 /* Ask right before sending a write, and finish it with COMMAND_EXPIRED if so. Never send a write twice: if the answer does
  * not come, the result is COMMAND_UNKNOWN. */
 bool request_has_expired(const struct request *r);
+/* WRITE: how many, from writes[written] on, may share one message to the device. The first and the last go alone. */
+uint32_t request_batch_limit(const struct request *r);
 
 /* CHANGE: returns a new array with an element for each of r->tags: that of the unchanged tag in `old`, or zeroes. */
 void *request_remap(const struct request *r, const void *old, size_t element_size);

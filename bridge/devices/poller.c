@@ -187,7 +187,7 @@ static bool prove_connection(struct poller *p, const struct request *r)
     if (p->ops->keep_alive)
         return keep_alive(p);
     if (r->kind == REQUEST_WRITE) {
-        const struct tag *tag = &p->settings->tags[r->tag];
+        const struct tag *tag = &p->settings->tags[r->writes[0].tag];
 
         return read_tags(p, &(struct poll){ .device = p->device, .tags = &tag, .count = 1 });
     }

@@ -10,12 +10,15 @@
 #include "bridge/sql/schema/sparkplug_birth.h"
 #include "bridge/sql/schema/sparkplug_integer.h"
 #include "bridge/sql/sql_parts.h"
+#include "broker/core/broker.h"
 #include "broker/core/routing/publish.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/random.h"
 #include "broker/lib/expr/json_text.h"
+#include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "storage/shard/placement.h"
 
 enum { PAYLOAD_MAX = 64 * KIB, METRICS_MAX = 1000, LIFE_MS = 60000 };
@@ -143,21 +146,34 @@ json_t *edge_command_value(const struct model *m, uint32_t tag, const json_t *co
     return value;
 }
 
-/* False: the sender is denied. What is no value becomes null, which the device's checks refuse. */
-static bool submit_metric(struct eval *e, const struct command *c, const struct value *metric, size_t position)
+/* What is no value becomes null, which the device's checks refuse. */
+static void put_write(struct eval *e, const struct command *c, const struct value *metric, struct buffer *json)
+{
+    uint8_t datatype = DATATYPE_UNKNOWN;
+
+    buffer_printf(json, "\"tag\":");
+    json_put_string(json, find_tag(c->tags, metric, &datatype));
+    buffer_printf(json, ",\"value\":");
+    sparkplug_write_value(e, metric, datatype, json);
+    put_wire_integer(json, metric);
+}
+
+/* One command for `count` metrics, from that position on. False: the sender is denied. */
+static bool submit_metrics(struct eval *e, const struct command *c, const struct value *metrics, size_t position,
+                           size_t count)
 {
     int64_t       now_ms = (int64_t)clock_unix_ms();
-    uint8_t       datatype = DATATYPE_UNKNOWN;
     struct buffer json = { 0 };
     bool          is_allowed;
 
-    buffer_printf(&json, "{\"id\":\"dcmd-%016llx-%zu\",\"iat\":%lld,\"exp\":%lld,\"tag\":", (unsigned long long)c->id,
-                  position, (long long)(c->made_ms < now_ms ? c->made_ms : now_ms), (long long)c->made_ms + LIFE_MS);
-    json_put_string(&json, find_tag(c->tags, metric, &datatype));
-    buffer_printf(&json, ",\"value\":");
-    sparkplug_write_value(e, metric, datatype, &json);
-    put_wire_integer(&json, metric);
-    buffer_printf(&json, "}");
+    buffer_printf(&json, "{\"id\":\"dcmd-%016llx-%zu\",\"iat\":%lld,\"exp\":%lld,%s", (unsigned long long)c->id,
+                  position, (long long)(c->made_ms < now_ms ? c->made_ms : now_ms), (long long)c->made_ms + LIFE_MS,
+                  count > 1 ? "\"writes\":[{" : "");
+    for (size_t i = 0; i < count; i++) {
+        buffer_append_view(&json, i > 0 ? VIEW("},{") : VIEW(""));
+        put_write(e, c, &metrics->items[position + i], &json);
+    }
+    buffer_append_view(&json, count > 1 ? VIEW("}]}") : VIEW("}"));
     is_allowed = intake_submit_command(c->worker, c->request, c->device_topic, buffer_view(&json));
     buffer_fini(&json);
     return is_allowed;
@@ -194,6 +210,12 @@ static const struct value *decode_command(struct eval *e, struct view bytes, boo
     return e->status == ST_OK ? metrics : NULL;
 }
 
+/* A node of release 0.8.0 needs a command for each metric. */
+static bool owners_take_lists(void)
+{
+    return !service_is_clustered() || node_state_all_know(service.broker->state, LINK_FEATURE_0_9);
+}
+
 /* A DCMD has no id. At QoS 0, which [tck-id-payloads-dcmd-qos] demands, nothing repeats it, so equal ones are separate
  * commands. At a higher QoS, equal bytes are a repetition, so it must have a timestamp [tck-id-payloads-dcmd-timestamp]. */
 static void submit_command(struct eval *e, struct command *c, const struct value *payload, struct view bytes,
@@ -202,6 +224,7 @@ static void submit_command(struct eval *e, struct command *c, const struct value
     const struct value *metrics = map_find(payload, VIEW("metrics"));
     int64_t             timestamp = integer_at(payload, VIEW("timestamp"), 0);
     bool                is_dated = timestamp > 0 && timestamp < INT64_MAX - LIFE_MS;
+    size_t              count = owners_take_lists() ? metrics->count : 1;
 
     if (qos > 0 && !is_dated) {
         (void)eval_fail(e, "at QoS 1 or 2 it needs a timestamp, or it could be written twice");
@@ -209,7 +232,7 @@ static void submit_command(struct eval *e, struct command *c, const struct value
     }
     c->id = qos > 0 ? stable_hash(bytes) : random_u64();
     c->made_ms = is_dated ? timestamp : (int64_t)clock_unix_ms();
-    for (size_t i = 0; i < metrics->count && submit_metric(e, c, &metrics->items[i], i); i++)
+    for (size_t i = 0; i < metrics->count && submit_metrics(e, c, metrics, i, count); i += count)
         ;
 }
 

@@ -3,7 +3,6 @@
 #include <sys/eventfd.h>
 
 #include "bridge/devices/host/host_parts.h"
-#include "bridge/devices/model/scaled.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/expr/json_text.h"
@@ -13,8 +12,7 @@ struct own_request {
     struct node       link; /* of the device's requests */
     uint32_t          device, id;
     uint64_t          deadline_us;
-    json_t           *value;
-    struct rounding   rounding;
+    json_t           *values; /* of the writes */
     struct tag       *tags;
     uint32_t         *old_indexes, *indexes;
     struct conf_arena arena;
@@ -24,6 +22,25 @@ struct own_request {
 static struct own_request *own(const struct request *r)
 {
     return CONTAINER_OF((uintptr_t)r, struct own_request, shown);
+}
+
+static void read_writes(struct own_request *o, struct view text)
+{
+    struct cursor     c = cursor_of(text);
+    struct tag_write *writes = conf_arena_alloc(&o->arena, o->shown.write_count * sizeof(*writes));
+
+    o->values = json_array();
+    for (struct tag_write *w = writes; w < writes + o->shown.write_count; w++) {
+        json_t     *value = json_text_read(read_le_view(&c, 4), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, nullptr);
+        struct view rounding = read_le_view(&c, 1);
+
+        (void)json_array_append_new(o->values, value);
+        *w = (struct tag_write){ .tag = (uint32_t)read_le(&c, 4), .value = value };
+        if (rounding.len > 0)
+            w->rounding = memcpy(conf_arena_alloc(&o->arena, rounding.len), rounding.p, rounding.len);
+    }
+    o->shown.writes = writes;
+    o->shown.failed_write = NO_WRITE;
 }
 
 void request_receive(struct device *d, struct cursor *body)
@@ -37,19 +54,15 @@ void request_receive(struct device *d, struct cursor *body)
     o->id = (uint32_t)read_le(body, 4);
     r->kind = (enum request_kind)read_u8(body);
     o->deadline_us = read_le(body, 8);
-    r->tag = (uint32_t)read_le(body, 4);
+    r->write_count = (uint32_t)read_le(body, 4);
     text = read_le_view(body, 4);
     r->tags = o->tags = wire_read_tags(body, &o->arena, &r->tag_count);
-    if (r->kind == REQUEST_WRITE && r->tag_count == 1 && tag_is_scaled(r->tags)) {
-        o->rounding = scaled_rounding(r->tags);
-        r->rounding = &o->rounding;
-    }
     if (r->kind == REQUEST_CHANGE)
         r->old_indexes = o->old_indexes = memcpy(mem_alloc(text.len + 1), text.p, text.len);
     else if (r->kind == REQUEST_READ && text.len > 0)
         r->indexes = o->indexes = memcpy(mem_alloc(text.len), text.p, text.len);
     else if (r->kind == REQUEST_WRITE)
-        r->value = o->value = json_text_read(text, JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, NULL);
+        read_writes(o, text);
     else
         r->address = r->fingerprint = conf_arena_text(&o->arena, text);
     (void)pthread_mutex_lock(&host_lock);
@@ -93,6 +106,12 @@ void requests_refuse(struct device *d)
 bool request_has_expired(const struct request *r)
 {
     return clock_steady_us() >= own(r)->deadline_us || host_lease_has_ended();
+}
+
+uint32_t request_batch_limit(const struct request *r)
+{
+    assert(r->written < r->write_count);
+    return r->written == 0 ? 1 : max_u32(r->write_count - 1 - r->written, 1);
 }
 
 void *request_remap(const struct request *r, const void *old, size_t element_size)
@@ -175,12 +194,16 @@ void request_finish(struct request *r, enum command_result result, const char *d
     put_le(&frame, o->id, 4);
     put_le(&frame, result, 1);
     put_le_view(&frame, view_of(detail ? detail : ""), 4);
+    if (r->kind == REQUEST_WRITE) {
+        put_le(&o->output, r->written, 4);
+        put_le(&o->output, r->failed_write, 4);
+    }
     put_le_view(&frame, buffer_view(&o->output), 4);
     wire_end(&frame, 0);
     host_send(buffer_view(&frame));
     buffer_fini(&frame);
     buffer_fini(&o->output);
-    json_decref(o->value);
+    json_decref(o->values);
     conf_arena_fini(&o->arena);
     free(o->tags);
     free(o->old_indexes);

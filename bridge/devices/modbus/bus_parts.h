@@ -35,6 +35,7 @@ struct unit {
 
     struct request *request; /* the one being served */
     struct plan     unread;  /* of a REQUEST_READ: the blocks that are left. Its `tags` are null otherwise */
+    uint32_t        batch_size; /* of a REQUEST_WRITE: the writes in the job that was sent last */
     bool            request_is_sent;
     bool            has_served; /* its last job was for a request */
 

@@ -218,6 +218,22 @@ enum command_result modbus_encode_write(const struct tag *t, const struct modbus
     return COMMAND_OK;
 }
 
+bool modbus_join_writes(struct modbus_pdu *request, const struct modbus_pdu *next)
+{
+    enum { COUNT = 4, SIZE = 5, DATA = 6 }; /* positions; the count has only a low byte */
+    uint8_t       *a = request->bytes;
+    const uint8_t *b = next->bytes;
+
+    if (a[0] != WRITE_REGISTERS || b[0] != WRITE_REGISTERS || (a[1] << 8 | a[2]) + a[COUNT] != (b[1] << 8 | b[2]) ||
+        a[SIZE] + b[SIZE] > MODBUS_STRING_MAX)
+        return false;
+    memcpy(a + request->len, b + DATA, b[SIZE]);
+    request->len += b[SIZE];
+    a[SIZE] += b[SIZE];
+    a[COUNT] += b[COUNT];
+    return true;
+}
+
 /* ---- answers ---- */
 
 /* The bytes of the registers or bits that answer a read. */

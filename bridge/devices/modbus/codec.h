@@ -53,6 +53,8 @@ MUST_USE bool modbus_range_of_read(const struct modbus_pdu *request, struct modb
 size_t modbus_data_size(struct modbus_range range);
 MUST_USE enum command_result modbus_encode_write(const struct tag *t, const struct modbus_point *p, const json_t *value,
                                                  const struct rounding *rounding, struct modbus_pdu *out);
+/* Appends the registers of `next` if both requests have function 16, they adjoin, and they fit into one. */
+MUST_USE bool modbus_join_writes(struct modbus_pdu *request, const struct modbus_pdu *next);
 /* 0, and *data has the registers or bits of a read; or an enum modbus_exception. */
 MUST_USE unsigned modbus_check_answer(const struct modbus_pdu *request, struct view answer, struct view *data);
 enum tag_type modbus_type_of(const struct tag *t);

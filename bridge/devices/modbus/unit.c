@@ -24,6 +24,8 @@ void unit_init(struct unit *u, struct device *d, uint64_t now_ms)
 
 static void finish_request(struct unit *u, enum command_result result, const char *detail)
 {
+    if (u->request_is_sent && u->request->kind == REQUEST_WRITE)
+        u->request->failed_write = u->request->written;
     request_finish(u->request, result, detail);
     u->request = NULL;
     if (u->unread.tags)
@@ -216,16 +218,47 @@ static uint32_t choose_probe(struct unit *u)
     return b->first + b->count - 1;
 }
 
-static enum command_result encode_write(const struct unit *u, struct modbus_pdu *out)
+static enum command_result encode_write(const struct unit *u, uint32_t position, struct modbus_pdu *out)
 {
-    const struct tag   *t = &u->settings->tags[u->request->tag];
-    struct modbus_point point;
-    struct buffer       why = { 0 };
-    const char         *key;
-    bool                is_valid = modbus_point_of(t, &point, &key, &why);
+    const struct tag_write *w = &u->request->writes[position];
+    const struct tag       *t = &u->settings->tags[w->tag];
+    struct modbus_point     point;
+    struct buffer           why = { 0 };
+    const char             *key;
+    bool                    is_valid = modbus_point_of(t, &point, &key, &why);
 
     buffer_fini(&why);
-    return is_valid ? modbus_encode_write(t, &point, u->request->value, u->request->rounding, out) : COMMAND_INVALID;
+    return is_valid ? modbus_encode_write(t, &point, w->value, w->rounding, out) : COMMAND_INVALID;
+}
+
+/* A device may take function 16 only for the registers of one value. */
+static bool may_share_request(const struct unit *u, uint32_t position)
+{
+    return u->settings->tags[u->request->writes[position].tag].write_function == MODBUS_WRITE_16;
+}
+
+static enum command_result encode_next_writes(struct unit *u, struct modbus_pdu *out)
+{
+    struct request   *r = u->request;
+    uint32_t          end = r->written + (may_share_request(u, r->written) ? request_batch_limit(r) : 1), i;
+    struct modbus_pdu next;
+
+    for (i = 0; r->written == 0 && i < r->write_count; i++) {
+        enum command_result result = encode_write(u, i, &next);
+
+        if (result != COMMAND_OK) {
+            r->failed_write = i;
+            return result;
+        }
+    }
+    if (encode_write(u, r->written, out) != COMMAND_OK)
+        return COMMAND_INVALID;
+    for (i = r->written + 1; i < end && may_share_request(u, i); i++) {
+        if (encode_write(u, i, &next) != COMMAND_OK || !modbus_join_writes(out, &next))
+            break;
+    }
+    u->batch_size = i - r->written;
+    return COMMAND_OK;
 }
 
 static enum command_result encode_next_read(struct unit *u, struct job *j)
@@ -244,7 +277,7 @@ static bool begin_request(struct unit *u, struct job *j)
     enum command_result result = COMMAND_EXPIRED;
 
     if (!request_has_expired(u->request))
-        result = u->request->kind == REQUEST_WRITE ? encode_write(u, &j->pdu) : encode_next_read(u, j);
+        result = u->request->kind == REQUEST_WRITE ? encode_next_writes(u, &j->pdu) : encode_next_read(u, j);
     u->request_is_sent = result == COMMAND_OK;
     if (result != COMMAND_OK)
         finish_request(u, result,
@@ -374,12 +407,16 @@ static void take_write(struct unit *u, unsigned exception)
     char detail[64];
 
     (void)snprintf(detail, sizeof(detail), "the device answered with exception %u", exception);
-    if (exception == 0)
-        finish_request(u, COMMAND_OK, NULL);
-    else if (exception == MODBUS_MALFORMED)
+    if (exception == MODBUS_MALFORMED) {
         finish_request(u, COMMAND_UNKNOWN, "the answer does not fit the request");
-    else
+    } else if (exception != 0) {
         finish_request(u, exception == MODBUS_ACKNOWLEDGE ? COMMAND_UNKNOWN : COMMAND_FAILED, detail);
+    } else {
+        u->request_is_sent = false;
+        u->request->written += u->batch_size;
+        if (u->request->written == u->request->write_count)
+            finish_request(u, COMMAND_OK, NULL);
+    }
 }
 
 /* `failure` is the reason of all its readings, or null. */

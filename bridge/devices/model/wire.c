@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "bridge/devices/model/scaled.h"
 #include "bridge/devices/model/section.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -183,6 +184,23 @@ json_t *wire_read_notes(struct cursor *c)
         (void)json_object_setn_new_nocheck(notes, key.p, key.len, json_stringn_nocheck(text.p, text.len));
     }
     return notes;
+}
+
+enum command_result wire_put_write(struct buffer *out, const struct device_settings *s, uint32_t tag,
+                                   const json_t *value)
+{
+    const struct tag   *t = &s->tags[tag];
+    struct rounding     rounding = scaled_rounding(t);
+    struct buffer       raw = { 0 };
+    enum command_result result = scaled_to_raw(t, value, &raw);
+
+    if (result == COMMAND_OK) {
+        put_le_view(out, buffer_view(&raw), 4);
+        put_le_view(out, (struct view){ (const char *)&rounding, tag_is_scaled(t) ? sizeof(rounding) : 0 }, 1);
+        put_le(out, tag, 4);
+    }
+    buffer_fini(&raw);
+    return result;
 }
 
 /* ---- settings ---- */

@@ -7,11 +7,12 @@
  *   to the driver      START    data folder | notes | settings
  *                      STOP
  *                      CONFIRM  cycle:8
- *                      REQUEST  id:4 | kind:1 | deadline:8 (clock_steady_us) | tag:4 | text | tags
+ *                      REQUEST  id:4 | kind:1 | deadline:8 (clock_steady_us) | number of writes:4 | text | tags
  *                      LEASE    end:8 (clock_boottime_ms); only in a cluster. The process ends at that time
  *   to the broker      ALIVE    once a second
  *                      CYCLE    cycle:8 | items
  *                      ANSWER   id:4 | result:1 | detail | output (JSON; for REQUEST_READ, items)
+ *                               For REQUEST_WRITE, the output ends with written:4 | failed_write:4
  *                      ONLINE   the device answers; for a probe, whose cycles are ignored
  *
  * A device has a new number each time that it is started, so late frames of its predecessor are ignored.
@@ -72,6 +73,11 @@ void wire_read_reading(struct cursor *c, struct reading *out, struct wire_words 
 void wire_put_samples(struct buffer *out, uint32_t tag, const struct samples *s);
 /* Leaves out->values NULL, and returns the doubles or, with is_single, the floats, which are not aligned. */
 struct view wire_read_samples(struct cursor *c, struct samples *out, struct wire_words *words);
+
+/* Appends to the text of a REQUEST_WRITE: raw value | struct rounding, if the tag is scaled | tag:4. The result is that of
+ * scaled_to_raw(), with the limits that hold now, which the driver's copy of the tag may lack. */
+MUST_USE enum command_result wire_put_write(struct buffer *out, const struct device_settings *s, uint32_t tag,
+                                            const json_t *value);
 
 /* Bytes that differ if a reload has to start the device again, whatever its tags; or the tag. */
 void wire_put_device_identity(struct buffer *out, const struct device_settings *s);

@@ -1,4 +1,4 @@
-/* commands.c - writes a variable, or calls a method. Neither is ever sent twice. */
+/* commands.c - writes variables, and calls methods. Neither is ever sent twice. */
 #include <stdlib.h>
 
 #include "bridge/devices/opcua/codec/encode.h"
@@ -9,8 +9,15 @@
 struct command {
     struct opcua_session *session;
     struct request       *request;
+    UA_WriteValue        *values;   /* one for each write; that of a method is empty */
+    uint32_t              position; /* of the write at hand */
     struct buffer         why;
 };
+
+static const struct opcua_tag *tag_at(const struct command *c, uint32_t position)
+{
+    return &c->session->tags[c->request->writes[position].tag];
+}
 
 static enum command_result refuse_command(struct command *c, enum command_result result, const char *why)
 {
@@ -23,7 +30,8 @@ static enum command_result variant_of(struct command *c, const struct opcua_type
                                       const json_t *value, UA_Variant *out)
 {
     struct buffer       binary = { 0 };
-    enum command_result result = opcua_encode(type, rank, value, c->request->rounding, &binary, &c->why);
+    enum command_result result =
+        opcua_encode(type, rank, value, c->request->writes[c->position].rounding, &binary, &c->why);
     UA_ByteString       bytes = ua_of_view(buffer_view(&binary));
 
     if (result == COMMAND_OK && UA_decodeBinary(&bytes, out, UA_TYPE(VARIANT), NULL) != UA_STATUSCODE_GOOD)
@@ -54,6 +62,7 @@ static enum command_result result_of(struct command *c, UA_StatusCode status)
     case UA_STATUSCODE_BADNOCOMMUNICATION:
     case UA_STATUSCODE_BADCOMMUNICATIONERROR:
     case UA_STATUSCODE_BADUNKNOWNRESPONSE:
+    case UA_STATUSCODE_BADRESPONSETOOLARGE:
         return COMMAND_UNKNOWN;
     default:
         if (UA_StatusCode_isGood(status))
@@ -63,33 +72,72 @@ static enum command_result result_of(struct command *c, UA_StatusCode status)
 }
 
 /* A node of an abstract type, such as Number, takes the tag's `type`. An S7 refuses a write that has a status or a time. */
-static enum command_result write_variable(struct command *c, struct opcua_item *item, const char *type_word)
+static enum command_result encode_variable(struct command *c, const struct opcua_item *item)
 {
+    const struct tag_write  *w = &c->request->writes[c->position];
+    const char              *type_word = c->session->connection.settings->tags[w->tag].type;
     const struct opcua_type *type = item->type;
-    UA_WriteValue            what = { .nodeId = opcua_id_to_ua(item->node), .attributeId = UA_ATTRIBUTEID_VALUE, .value.hasValue = true };
-    UA_WriteRequest          request = { .nodesToWrite = &what, .nodesToWriteSize = 1 };
+    UA_WriteValue           *what = &c->values[c->position];
     enum tag_type            wanted;
-    enum command_result      result;
 
+    *what = (UA_WriteValue){ .nodeId = opcua_id_to_ua(item->node), .attributeId = UA_ATTRIBUTEID_VALUE, .value.hasValue = true };
     if (type->builtin == OPCUA_VARIANT && type_word && tag_type_parse(type_word, &wanted))
         type = opcua_builtin_type(opcua_builtin_of_tag_type(wanted));
-    result = variant_of(c, type, item->rank, c->request->value, &what.value.value);
-    if (result == COMMAND_OK && (result = check_before_sending(c)) == COMMAND_OK) {
-        UA_WriteResponse response;
-        UA_StatusCode    status =
-            opcua_call(&c->session->connection, &request, UA_TYPE(WRITEREQUEST), &response, UA_TYPE(WRITERESPONSE));
+    return variant_of(c, type, item->rank, w->value, &what->value.value);
+}
 
-        if (status == UA_STATUSCODE_GOOD)
-            status = response.resultsSize == 1 ? response.results[0] : UA_STATUSCODE_BADUNKNOWNRESPONSE;
-        result = result_of(c, status);
-        if ((status & 0xffff0000u) ==
-            UA_STATUSCODE_BADTYPEMISMATCH) { /* for the next command: a write is never repeated */
-            c->session->types_are_fresh = false;
-            opcua_refresh_item(c->session, item);
+/* A server may do the writes of one request in any order, so no node is in it twice. */
+static uint32_t batch_size(const struct command *c)
+{
+    const UA_WriteValue *values = &c->values[c->position];
+    uint32_t             limit = min_u32(request_batch_limit(c->request), c->session->writes_per_call), count;
+
+    for (count = 1; count < limit && tag_at(c, c->position + count)->kind == OPCUA_VARIABLE; count++) {
+        for (uint32_t i = 0; i < count; i++) {
+            if (UA_NodeId_equal(&values[i].nodeId, &values[count].nodeId))
+                return count;
         }
-        UA_WriteResponse_clear(&response);
     }
-    UA_Variant_clear(&what.value.value);
+    return count;
+}
+
+/* Each write of a request has its own status. The first failure is the result. */
+static enum command_result take_statuses(struct command *c, const UA_StatusCode *statuses, uint32_t count)
+{
+    uint32_t first = c->position, failed = 0;
+    bool     has_reloaded_types = false;
+
+    while (failed + 1 < count && UA_StatusCode_isGood(statuses[failed]))
+        failed++;
+    c->position = first + failed;
+    for (uint32_t i = 0; i < count; i++) {
+        c->request->written += UA_StatusCode_isGood(statuses[i]);
+        if ((statuses[i] & 0xffff0000u) == UA_STATUSCODE_BADTYPEMISMATCH) { /* for the next command */
+            c->session->types_are_fresh = has_reloaded_types;
+            has_reloaded_types = true;
+            opcua_refresh_item(c->session, tag_at(c, first + i)->items);
+        }
+    }
+    return result_of(c, statuses[failed]);
+}
+
+/* A server that refuses a request for its size has done none of its writes, so those go again in smaller ones. */
+static enum command_result write_variables(struct command *c)
+{
+    uint32_t            count = batch_size(c);
+    UA_WriteRequest     request = { .nodesToWrite = &c->values[c->position], .nodesToWriteSize = count };
+    UA_WriteResponse    response;
+    UA_StatusCode    status =
+        opcua_call(&c->session->connection, &request, UA_TYPE(WRITEREQUEST), &response, UA_TYPE(WRITERESPONSE));
+    enum command_result result = COMMAND_OK;
+
+    if (status == UA_STATUSCODE_GOOD && response.resultsSize == count)
+        result = take_statuses(c, response.results, count);
+    else if (count > 1 && (status == UA_STATUSCODE_BADTOOMANYOPERATIONS || status == UA_STATUSCODE_BADREQUESTTOOLARGE))
+        c->session->writes_per_call = count / 2;
+    else
+        result = result_of(c, UA_StatusCode_isGood(status) ? UA_STATUSCODE_BADUNKNOWNRESPONSE : status);
+    UA_WriteResponse_clear(&response);
     return result;
 }
 
@@ -131,7 +179,7 @@ static enum command_result refuse_arguments(struct command *c, struct arguments 
 
 static enum command_result fill_in_arguments(struct command *c, struct arguments declared, UA_Variant *out)
 {
-    const json_t       *value = c->request->value;
+    const json_t       *value = c->request->writes[c->position].value;
     enum command_result result = COMMAND_OK;
 
     if (declared.count == 0 && !json_is_null(value) &&
@@ -184,6 +232,7 @@ static enum command_result send_call(struct command *c, UA_CallMethodRequest *ca
                                               : response.resultsSize == 1 ? response.results->statusCode
                                                                           : UA_STATUSCODE_BADUNKNOWNRESPONSE);
 
+    c->request->written += result == COMMAND_OK;
     if (result == COMMAND_OK && response.resultsSize == 1)
         report_outputs(c, response.results, outputs);
     UA_CallResponse_clear(&response);
@@ -205,7 +254,7 @@ static enum command_result find_owner(struct command *c, const UA_BrowseResult *
                       : refuse_command(c, COMMAND_FAILED, "the method does not belong to exactly one object");
 }
 
-static enum command_result call_method(struct command *c, struct opcua_node_id method)
+static enum command_result call_method(struct command *c, struct opcua_node_id method, bool only_checks)
 {
     UA_BrowseResult      above = opcua_browse(c->session, method, UA_BROWSEDIRECTION_INVERSE, UA_NS0ID_HASCOMPONENT);
     UA_DataValue        *inputs = opcua_read_property(c->session, method, "InputArguments");
@@ -218,7 +267,7 @@ static enum command_result call_method(struct command *c, struct opcua_node_id m
 
     if (result == COMMAND_OK && (result = find_owner(c, &above, &call.objectId)) == COMMAND_OK &&
         (result = fill_in_arguments(c, declared, call.inputArguments)) == COMMAND_OK &&
-        (result = check_before_sending(c)) == COMMAND_OK)
+        (result = check_before_sending(c)) == COMMAND_OK && !only_checks)
         result = send_call(c, &call, arguments_in(outputs));
     for (size_t i = 0; i < declared.count; i++)
         UA_Variant_clear(&call.inputArguments[i]);
@@ -229,24 +278,53 @@ static enum command_result call_method(struct command *c, struct opcua_node_id m
     return result;
 }
 
+/* ---- the whole command ---- */
+
+/* The first write is checked anyway when it is sent. */
+static enum command_result prepare_write(struct command *c)
+{
+    const struct opcua_tag *t = tag_at(c, c->position);
+
+    if (t->kind == OPCUA_VARIABLE)
+        return encode_variable(c, t->items);
+    if (t->kind == OPCUA_METHOD)
+        return c->position == 0 ? COMMAND_OK : call_method(c, t->items->node, true);
+    if (t->kind == OPCUA_MEMBERS)
+        return refuse_command(c, COMMAND_NOT_WRITABLE,
+                              "the tag is read member by member; give the member a tag of its own");
+    return refuse_command(c, COMMAND_FAILED, t->problem ? t->problem : "no_answer");
+}
+
+static enum command_result run_command(struct command *c)
+{
+    struct request     *r = c->request;
+    enum command_result result = COMMAND_OK;
+
+    opcua_read_mode(c->session);
+    if (mode_is_halted(c->session->mode))
+        return refuse_command(c, COMMAND_OFFLINE, "the CPU is not in RUN");
+    for (uint32_t i = 0; i < r->write_count && result == COMMAND_OK; i++) {
+        c->position = i;
+        result = prepare_write(c);
+    }
+    while (result == COMMAND_OK && r->written < r->write_count && (result = check_before_sending(c)) == COMMAND_OK) {
+        const struct opcua_tag *t = tag_at(c, c->position = r->written);
+
+        result = t->kind == OPCUA_METHOD ? call_method(c, t->items->node, false) : write_variables(c);
+    }
+    if (result != COMMAND_OK && result != COMMAND_OFFLINE && result != COMMAND_EXPIRED)
+        r->failed_write = c->position;
+    return result;
+}
+
 void opcua_serve_write(struct opcua_session *s, struct request *r)
 {
-    const struct opcua_tag *t = &s->tags[r->tag];
-    struct command          c = { .session = s, .request = r };
-    enum command_result     result;
+    struct command      c = { .session = s, .request = r, .values = mem_zalloc(r->write_count * sizeof(*c.values)) };
+    enum command_result result = run_command(&c);
 
-    opcua_read_mode(s);
-    if (mode_is_halted(s->mode))
-        result = refuse_command(&c, COMMAND_OFFLINE, "the CPU is not in RUN");
-    else if (t->kind == OPCUA_VARIABLE)
-        result = write_variable(&c, t->items, s->connection.settings->tags[r->tag].type);
-    else if (t->kind == OPCUA_METHOD)
-        result = call_method(&c, t->items->node);
-    else if (t->kind == OPCUA_MEMBERS)
-        result = refuse_command(&c, COMMAND_NOT_WRITABLE,
-                                "the tag is read member by member; give the member a tag of its own");
-    else
-        result = refuse_command(&c, COMMAND_FAILED, t->problem ? t->problem : "no_answer");
+    for (uint32_t i = 0; i < r->write_count; i++)
+        UA_Variant_clear(&c.values[i].value.value);
+    free(c.values);
     buffer_append(&c.why, "", 1);
     request_finish(r, result, buffer_len(&c.why) > 1 ? buffer_view(&c.why).p : NULL);
     buffer_fini(&c.why);

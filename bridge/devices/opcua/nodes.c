@@ -255,7 +255,8 @@ void opcua_read_limits(struct opcua_session *s)
     const struct opcua_node_id nodes[] = {
         opcua_standard_id(UA_NS0ID_SERVER_SERVERCAPABILITIES_OPERATIONLIMITS_MAXNODESPERREAD),
         opcua_standard_id(UA_NS0ID_SERVER_SERVERCAPABILITIES_OPERATIONLIMITS_MAXMONITOREDITEMSPERCALL),
-        opcua_standard_id(NS0_MAX_MONITORED_ITEMS_PER_SUBSCRIPTION)
+        opcua_standard_id(NS0_MAX_MONITORED_ITEMS_PER_SUBSCRIPTION),
+        opcua_standard_id(UA_NS0ID_SERVER_SERVERCAPABILITIES_OPERATIONLIMITS_MAXNODESPERWRITE)
     };
     UA_DataValue              *limits;
 
@@ -263,6 +264,7 @@ void opcua_read_limits(struct opcua_session *s)
     limits = opcua_read_values(s, nodes, ARRAY_LEN(nodes));
     s->items_per_call = within_limit(within_limit(s->items_per_call, &limits[0]), &limits[1]);
     s->items_per_subscription = within_limit(MAX_ITEMS_PER_SUBSCRIPTION, &limits[2]);
+    s->writes_per_call = within_limit(FIRST_ITEMS_PER_CALL, &limits[3]);
     opcua_results_free(limits, ARRAY_LEN(nodes));
 }
 

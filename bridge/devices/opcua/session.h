@@ -82,7 +82,7 @@ struct opcua_session {
     bool                    must_end; /* it cannot be repaired; connection.failure says why */
 
     UA_Variant           namespaces; /* an array of strings */
-    uint32_t             items_per_call, items_per_subscription;
+    uint32_t             items_per_call, items_per_subscription, writes_per_call;
     struct opcua_types   types;
     struct opcua_decoder decoder;
     bool                 types_are_fresh; /* they were read while this message was being delivered */

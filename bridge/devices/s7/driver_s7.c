@@ -137,46 +137,102 @@ static bool read_start(struct cpu *c, const struct s7_variable *v, uint64_t *num
 
 /* ---- writing ---- */
 
-static bool finish(struct request *r, enum command_result result, const char *detail)
+/* One value of a command. */
+struct s7_write {
+    const struct s7_variable *variable;
+    uint32_t                  skip;       /* the variable's first bytes, which stay */
+    size_t                    start, end; /* of its bytes in `scratch`, where the next value's follow */
+};
+
+struct s7_command {
+    struct request     *request;
+    struct s7_write    *writes;
+    enum command_result result;
+    char                detail[80];
+};
+
+/* Returns true, because the connection goes on. */
+static bool end_command(struct s7_command *m, uint32_t position, enum command_result result, const char *why,
+                        const char *refusal)
 {
-    request_finish(r, result, detail);
+    m->request->failed_write = position;
+    m->result = result;
+    (void)snprintf(m->detail, sizeof(m->detail), "%s%s", why, refusal);
     return true;
 }
 
 /* The capacity of a string is the CPU's to declare, and is read first: a longer text would overwrite the next variable. */
-static bool write_tag(void *link, struct request *r, struct device_failure *f)
+static bool encode_write(struct cpu *c, struct s7_command *m, uint32_t position, struct device_failure *f)
 {
-    struct cpu               *c = link;
-    const struct s7_variable *v = &c->reads[r->tag].variable;
-    const char               *refusal;
-    char                      detail[80];
+    const struct tag_write   *from = &m->request->writes[position];
+    const struct s7_variable *v = &c->reads[from->tag].variable;
+    size_t                    start = buffer_len(&c->scratch);
+    enum command_result       result = s7_value_write(v, from->value, from->rounding, &c->scratch);
+    size_t                    size = buffer_len(&c->scratch) - start;
     uint64_t                  capacity = 0;
-    uint32_t                  skip = 0;
-    enum command_result       result;
-    struct view               bytes;
 
-    buffer_clear(&c->scratch);
-    result = s7_value_write(v, r->value, r->rounding, &c->scratch);
-    bytes = buffer_view(&c->scratch);
     if (result != COMMAND_OK)
-        return finish(r, result, "the value does not fit the tag's type");
-    if (bytes.len + S7_WRITE_REQUEST_HEAD > c->link.pdu_size)
-        return finish(r, COMMAND_OUT_OF_RANGE, "the value does not fit into one request to this CPU");
+        return end_command(m, position, result, "the value does not fit the tag's type", "");
+    if (size + S7_WRITE_REQUEST_HEAD > c->link.pdu_size)
+        return end_command(m, position, COMMAND_OUT_OF_RANGE, "the value does not fit into one request to this CPU",
+                           "");
     if (v->type->encoding == S7_STRING && !read_start(c, v, &capacity, f))
         return false;
-    if (capacity > 0) {
-        skip = v->type->size;
-        if (bytes.len / skip - 2 > capacity)
-            return finish(r, COMMAND_OUT_OF_RANGE, "the string in the CPU is shorter than the tag's type says");
-    }
+    if (capacity > 0 && size / v->type->size - 2 > capacity)
+        return end_command(m, position, COMMAND_OUT_OF_RANGE,
+                           "the string in the CPU is shorter than the tag's type says", "");
+    m->writes[position] = (struct s7_write){ v, capacity > 0 ? v->type->size : 0, start, start + size };
+    return true;
+}
+
+/* Such writes become one item, which the CPU takes or refuses whole. The items of a request would each succeed or fail. */
+static bool adjoins(const struct s7_write *a, const struct s7_write *b)
+{
+    const struct s7_variable *x = a->variable, *y = b->variable;
+
+    return x->area == y->area && x->block == y->block && x->offset + (a->end - a->start) == y->offset &&
+           x->type->encoding != S7_BOOL && y->type->encoding != S7_BOOL && b->skip == 0;
+}
+
+static bool send_next_writes(struct cpu *c, struct s7_command *m, struct device_failure *f)
+{
+    struct request        *r = m->request;
+    const struct s7_write *w = &m->writes[r->written];
+    size_t                 start = w->start + w->skip;
+    uint32_t               count = 1;
+    const char            *refusal;
+
+    while (count < request_batch_limit(r) && adjoins(&w[count - 1], &w[count]) &&
+           w[count].end - start + S7_WRITE_REQUEST_HEAD <= c->link.pdu_size)
+        count++;
     if (request_has_expired(r))
-        return finish(r, COMMAND_EXPIRED, NULL);
-    if (!s7_link_write(&c->link, v, skip, view_skip(bytes, skip), &refusal, f))
+        return end_command(m, NO_WRITE, COMMAND_EXPIRED, "", "");
+    r->failed_write = r->written; /* until it is confirmed */
+    if (!s7_link_write(&c->link, w->variable, w->skip,
+                       (struct view){ buffer_view(&c->scratch).p + start, w[count - 1].end - start }, &refusal, f))
         return false;
-    if (!refusal)
-        return finish(r, COMMAND_OK, NULL);
-    (void)snprintf(detail, sizeof(detail), "the CPU refuses the write: %s", refusal);
-    return finish(r, COMMAND_FAILED, detail);
+    if (refusal)
+        return end_command(m, r->written, COMMAND_FAILED, "the CPU refuses the write: ", refusal);
+    r->failed_write = NO_WRITE;
+    r->written += count;
+    return true;
+}
+
+static bool write_tags(void *link, struct request *r, struct device_failure *f)
+{
+    struct cpu       *c = link;
+    struct s7_command m = { .request = r, .writes = mem_alloc(r->write_count * sizeof(*m.writes)), .result = COMMAND_OK };
+    bool              is_connected = true;
+
+    buffer_clear(&c->scratch);
+    for (uint32_t i = 0; is_connected && m.result == COMMAND_OK && i < r->write_count; i++)
+        is_connected = encode_write(c, &m, i, f);
+    while (is_connected && m.result == COMMAND_OK && r->written < r->write_count)
+        is_connected = send_next_writes(c, &m, f);
+    if (is_connected)
+        request_finish(r, m.result, m.detail);
+    free(m.writes);
+    return is_connected;
 }
 
 /* ---- the connection ---- */
@@ -247,7 +303,7 @@ static void run(struct device *d)
                                            .disconnect = disconnect_cpu,
                                            .tags_changed = prepare_reads,
                                            .read = read_tags,
-                                           .serve = write_tag,
+                                           .serve = write_tags,
                                            .read_mode = read_mode,
                                            .keep_alive = probe_cpu,
                                            .idle_ms = 10000 };

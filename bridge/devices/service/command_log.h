@@ -6,7 +6,7 @@
  *   value    layout:1 (1) | result:1 | exp:8 | recorded:8 | text          little-endian; times in ms since 1970
  *
  * The result is an enum command_result, or 255 from before the write until its result is known. The text is then the
- * command's audit record, and afterwards the outputs of a method.
+ * command's audit record, and afterwards its output (command_writes.h).
  *
  * A row stays for a day, and at least until its command has expired. If the table is nearly full, the second is enough.
  *

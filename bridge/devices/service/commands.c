@@ -4,8 +4,8 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "bridge/devices/model/scaled.h"
 #include "bridge/devices/service/command_log.h"
+#include "bridge/devices/service/command_writes.h"
 #include "bridge/devices/service/inbox.h"
 #include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
@@ -27,7 +27,7 @@
 
 enum {
     ID_MAX = 128,
-    PAYLOAD_MAX = 64 * KIB,
+    PAYLOAD_MAX = 256 * KIB,
     KEPT_OUTPUT_MAX = 4 * KIB,
     AUDITED_VALUE_MAX = 4 * KIB,
     UNDER_WAY_MAX = 10000,
@@ -115,6 +115,8 @@ static void write_audit_record(struct job *job)
     struct command *c = CONTAINER_OF(job, struct command, job);
     json_t         *command = json_deep_copy(c->record);
 
+    if (c->output && *c->output == '{')
+        (void)json_object_update_new(command, json_text_read(view_of(c->output), 0, nullptr));
     (void)json_object_set_new(command, "result", json_string(command_result_name(c->result)));
     (void)json_object_set_new(command, "repeated", json_boolean(c->is_repeat));
     service.audit(c->conf, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:I, s:s, s:o}", "from", "mqtt", "source",
@@ -143,8 +145,10 @@ static void publish_answer(const struct command *c)
 
     buffer_append_view(&json, VIEW("{\"id\":"));
     json_put_value(&json, &(struct tag_value){ .kind = id ? TAG_VALUE_STRING : TAG_VALUE_NONE, .text = json_string_view(id) });
-    buffer_printf(&json, ",\"result\":\"%s\"%s%s}", command_result_name(c->result), c->output ? ",\"value\":" : "",
-                  c->output ? c->output : "");
+    buffer_printf(&json, ",\"result\":\"%s\"", command_result_name(c->result));
+    command_writes_put_members(&json, json_object_get(c->record, "writes"), c->result,
+                               view_of(c->output ? c->output : ""));
+    buffer_append_view(&json, VIEW("}"));
     buffer_printf(&topic, "%s/cmd_resp", field_of(c, "topic"));
     if (correlation.p)
         props_put_view(&props, PROP_CORRELATION_DATA, correlation);
@@ -263,13 +267,12 @@ static void on_result_recorded(void *command, enum status st, UNUSED void *worke
     buffer_fini(&output);
 }
 
-static void record_result(void *command, enum command_result result, const char *detail, struct view output)
+static void record_result(struct command *c, enum command_result result, const char *detail, struct view output)
 {
-    struct command    *c = command;
     struct command_row row = { .result = result, .exp_ms = c->exp_ms };
 
     set_result(c, result, detail, output);
-    row.text = output.len <= KEPT_OUTPUT_MAX ? output : VIEW("");
+    row.text = output.len > 0 && output.len <= KEPT_OUTPUT_MAX ? output : VIEW("");
     if (result != COMMAND_OK && result != COMMAND_UNKNOWN) /* a far exp must not keep the row of a refusal for ever */
         row.exp_ms = (int64_t)min_u64((uint64_t)c->exp_ms, clock_unix_ms() + 30 * UINT64_C(86400000));
     if (service.is_stopped)
@@ -278,6 +281,16 @@ static void record_result(void *command, enum command_result result, const char 
         command_log_settle(buffer_view(&c->key), &row, on_result_recorded, c);
     else
         command_log_begin(buffer_view(&c->key), &row, on_result_recorded, c);
+}
+
+static void on_written(void *command, enum command_result result, const char *detail, struct view answer)
+{
+    struct command *c = command;
+    struct buffer   output = { 0 };
+
+    command_writes_put_output(c->body, answer, &output);
+    record_result(c, result, detail, buffer_view(&output));
+    buffer_fini(&output);
 }
 
 /* ---- checks ---- */
@@ -322,14 +335,11 @@ static bool may_predate_restore(const struct command *c)
            (earliest_ms <= restored_ms || (int64_t)message_published_unix_ms(c->in->message) < restored_ms);
 }
 
-/* COMMAND_OK: `out` is the request, whose text lies in `raw`. */
+/* COMMAND_OK: `out` is the request, whose text lies in `raw`. A refusal may have an `output`. */
 static enum command_result check_command(const struct command *c, struct live_device *d, struct process_request *out,
-                                         struct buffer *raw, const char **detail)
+                                         struct buffer *raw, const char **detail, struct buffer *output)
 {
-    const json_t       *value = json_object_get(c->body, "value");
-    struct view         name = json_string_view(json_object_get(c->body, "tag"));
     int64_t             left_ms = c->exp_ms - (int64_t)clock_unix_ms();
-    const struct tag   *t;
     enum command_result result;
 
     *out = (struct process_request){ .kind = REQUEST_WRITE, .valid_ms = min_u64((uint64_t)left_ms, QUEUED_MAX_MS) };
@@ -345,8 +355,6 @@ static enum command_result check_command(const struct command *c, struct live_de
         return refuse(detail, COMMAND_DENIED, why_denied(d, c->in));
     if (c->in->is_resent) /* its first copy may have been answered without a record */
         return refuse(detail, COMMAND_FAILED, "the first copy of this QoS 2 message was refused or lost; use a new id");
-    if (!live_device_find_tag(d, name, &out->tag))
-        return refuse(detail, COMMAND_INVALID, "the device has no such tag");
     if (left_ms <= 0)
         return refuse(detail, COMMAND_EXPIRED, "its exp, which counts milliseconds since 1970, has passed");
     if (store_clock_age_is_unknown(1))
@@ -356,12 +364,9 @@ static enum command_result check_command(const struct command *c, struct live_de
                       "an exp more than 15 minutes ahead needs iat, the time at which the command was made");
     if (c->iat_ms > (int64_t)clock_unix_ms() + CLOCK_SKEW_MAX_MS)
         return refuse(detail, COMMAND_INVALID, "its iat is more than 5 seconds ahead of the broker's clock");
-    t = &d->settings->tags[out->tag];
-    if (!t->writable)
-        return refuse(detail, COMMAND_NOT_WRITABLE, "the tag lacks writable = true");
-    result = scaled_to_raw(t, value ? value : json_null(), raw);
+    result = command_writes_check(c->body, d, out, raw, detail, output);
     if (result != COMMAND_OK)
-        return refuse(detail, result, "the value is no number between the tag's min and max");
+        return result;
     if (may_predate_restore(c))
         return refuse(
             detail, COMMAND_UNKNOWN,
@@ -371,7 +376,6 @@ static enum command_result check_command(const struct command *c, struct live_de
         return refuse(detail, COMMAND_OFFLINE, "this node no longer owns the device");
     if (d->model->state == DEVICE_OFFLINE)
         return refuse(detail, COMMAND_OFFLINE, d->model->detail);
-    out->text = buffer_view(raw);
     return COMMAND_OK;
 }
 
@@ -395,7 +399,7 @@ static void on_id_recorded(void *command, enum status st, UNUSED void *worker)
     struct command        *c = command;
     struct live_device    *d = service_find(field_of(c, "device"));
     struct process_request request;
-    struct buffer          raw = { 0 };
+    struct buffer          raw = { 0 }, output = { 0 };
     const char            *detail = "its id could not be recorded";
     enum command_result    result = COMMAND_FAILED;
 
@@ -407,11 +411,12 @@ static void on_id_recorded(void *command, enum status st, UNUSED void *worker)
     for (struct command *same = c; same; same = same->next_repeat)
         intake_release(same->in, c->is_recorded);
     if (c->is_recorded && !disk_has_failed())
-        result = check_command(c, d, &request, &raw, &detail);
+        result = check_command(c, d, &request, &raw, &detail, &output);
     if (result == COMMAND_OK)
-        process_ask(d, &request, record_result, c);
+        process_ask(d, &request, on_written, c);
     else
-        record_result(c, result, detail, VIEW(""));
+        record_result(c, result, detail, buffer_view(&output));
+    buffer_fini(&output);
     buffer_fini(&raw);
 }
 
@@ -421,12 +426,12 @@ static void open_command(struct command *c)
 }
 
 /* A number beyond 64 bits is shown as its digits. */
-static json_t *audited_value(const json_t *value)
+static json_t *audited_value(const json_t *value, size_t max_bytes)
 {
     char   *text = value ? json_text_write(value, JSON_COMPACT | JSON_ENCODE_ANY) : NULL;
     json_t *shown = NULL;
 
-    if (text && strlen(text) > AUDITED_VALUE_MAX)
+    if (text && strlen(text) > max_bytes)
         shown = json_sprintf("%zu bytes", strlen(text));
     else if (text)
         shown = json_text_read(view_of(text), JSON_DECODE_ANY, NULL);
@@ -434,36 +439,30 @@ static json_t *audited_value(const json_t *value)
     return shown;
 }
 
-/* Another protocol may have left the value to the owner, which knows the tag's type. */
-static void read_carried_value(struct command *c, struct live_device *d)
+/* A member that the command lacks is left out. */
+static void audit_values(struct command *c, size_t list_max_bytes)
 {
-    json_t  *value = nullptr;
-    uint32_t tag;
-
-    if (d && service.observer.command_value &&
-        live_device_find_tag(d, json_string_view(json_object_get(c->body, "tag")), &tag))
-        value = service.observer.command_value(d->model, tag, c->body);
-    if (!value)
-        return;
-    (void)json_object_set_new(c->record, "value", audited_value(value));
-    (void)json_object_set_new(c->body, "value", value);
+    (void)json_object_set_new(c->record, "value", audited_value(json_object_get(c->body, "value"), AUDITED_VALUE_MAX));
+    (void)json_object_set_new(c->record, "writes", audited_value(json_object_get(c->body, "writes"), list_max_bytes));
 }
 
 static void begin_command(struct command *c, struct live_device *d)
 {
     struct process_request request;
-    struct buffer          raw = { 0 };
+    struct buffer          raw = { 0 }, output = { 0 };
     const char            *detail = NULL;
     enum command_result    result;
     char                  *record;
 
-    read_carried_value(c, d);
-    result = check_command(c, d, &request, &raw, &detail);
+    command_writes_resolve(c->body, d);
+    result = check_command(c, d, &request, &raw, &detail, &output);
+    audit_values(c, result == COMMAND_OK ? PAYLOAD_MAX : AUDITED_VALUE_MAX);
     buffer_fini(&raw);
     open_command(c);
     if (result != COMMAND_OK) {
         c->is_refused = true;
-        record_result(c, result, detail, VIEW(""));
+        record_result(c, result, detail, buffer_view(&output));
+        buffer_fini(&output);
         return;
     }
     if (is_from_inbox(c))
@@ -510,12 +509,12 @@ static void read_message(struct command *c)
         buffer_printf(&c->key, "%s%c%s", c->in->device, '\0', id.p);
     c->exp_ms = read_time(c->body, "exp");
     c->iat_ms = read_time(c->body, "iat");
-    c->record = json_pack("{s:s, s:s%, s:s*, s:o*, s:o*, s:o*, s:o*, s:s*, s:o*}", "device", c->in->device, "topic",
+    c->record = json_pack("{s:s, s:s%, s:s*, s:o*, s:o*, s:o*, s:s*, s:o*}", "device", c->in->device, "topic",
                           topic.p, topic.len, "id", buffer_len(&c->key) ? id.p : NULL, "tag",
-                          audited_value(json_object_get(c->body, "tag")), "value",
-                          audited_value(json_object_get(c->body, "value")), "sender", repaired_string(c->in->sender),
+                          audited_value(json_object_get(c->body, "tag"), AUDITED_VALUE_MAX), "sender", repaired_string(c->in->sender),
                           "clientid", repaired_string(c->in->client_id), "peer_host", c->in->peer_host,
                           "response_topic", repaired_string(c->in->response_topic));
+    audit_values(c, AUDITED_VALUE_MAX);
     if (c->in->proof)
         (void)json_object_set_new(c->record, "sender_proved_by", json_string(c->in->proof));
 }
@@ -641,7 +640,7 @@ void commands_receive(struct intake *in)
         conclude_with(c, COMMAND_DENIED, why_denied(d, in));
     } else if (buffer_len(&c->key) == 0) {
         c->is_repeat = in->is_resent;
-        conclude_with(c, COMMAND_INVALID, "a command is a JSON object of at most 64 KB, with an id of 1 to 128 bytes");
+        conclude_with(c, COMMAND_INVALID, "a command is a JSON object of at most 256 KB, with an id of 1 to 128 bytes");
     } else if (!in->row && service_is_clustered()) {
         pass_to_owner(c);
     } else if (!repeat_command(c)) {

@@ -161,12 +161,9 @@ void process_ask(const struct live_device *d, const struct process_request *r, p
     put_le(&p->out, q->id, 4);
     put_le(&p->out, r->kind, 1);
     put_le(&p->out, clock_steady_us() + r->valid_ms * 1000, 8);
-    put_le(&p->out, r->tag, 4);
+    put_le(&p->out, r->write_count, 4);
     put_le_view(&p->out, r->text.len ? r->text : VIEW(""), 4);
-    if (r->kind == REQUEST_WRITE) /* with the limits that hold now, which the driver's copy may lack */
-        wire_put_tags(&p->out, &d->settings->tags[r->tag], 1);
-    else
-        wire_put_tags(&p->out, r->tags, r->tag_count);
+    wire_put_tags(&p->out, r->tags, r->tag_count);
     wire_end(&p->out, begun);
     flush(p);
 }

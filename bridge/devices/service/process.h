@@ -31,8 +31,8 @@ typedef void process_answer_fn(void *arg, enum command_result result, const char
 struct process_request {
     enum request_kind kind;
     uint64_t          valid_ms; /* it expires so long from now */
-    uint32_t          tag;
-    struct view       text; /* the value, address or fingerprint; or the indexes of struct request */
+    uint32_t          write_count;
+    struct view       text; /* of wire_put_write(); the address or fingerprint; or the indexes of struct request */
     const struct tag *tags;
     uint32_t          tag_count;
 };

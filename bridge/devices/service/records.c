@@ -190,22 +190,21 @@ static void save_id(struct record *r)
 static void write_acknowledgement(struct record *r)
 {
     const struct handshake *h = &r->handshake;
-    const struct tag       *t = &r->settings->read_order[0];
     struct buffer           raw = { 0 };
     json_t                 *value;
 
-    assert(t->writable);
+    assert(r->settings->read_order[0].writable);
     if (handshake_is_rising(h))
         value =
             h->expected.acknowledge.is_boolean ? json_boolean(handshake_level(h)) : json_integer(handshake_level(h));
     else
         value = json_text_read(buffer_view(&r->trigger_json), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, nullptr);
-    if (!value || scaled_to_raw(t, value, &raw) != COMMAND_OK)
+    if (!value || wire_put_write(&raw, r->device->settings, r->settings->acknowledge_index, value) != COMMAND_OK)
         note_failure(r, "the acknowledgement is no number between its tag's min and max", "");
     else
         ask_device(r, (struct process_request){ .kind = REQUEST_WRITE,
                                                 .valid_ms = r->device->settings->timeout_ms,
-                                                .tag = r->settings->acknowledge_index,
+                                                .write_count = 1,
                                                 .text = buffer_view(&raw) });
     json_decref(value);
     buffer_fini(&raw);

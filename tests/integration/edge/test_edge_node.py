@@ -315,7 +315,9 @@ def test_commands_obey_writers_and_limits_and_are_audited(port):
         assert [result(host, 20, timestamp=now, qos=qos) for qos in (1, 1, 0, 0)] == ["ok"] * 4
         host.send(topic=DCMD, retain=True, metrics=[{"name": "speed", "type": "Int16", "value": 21}])
         host.send(topic=DCMD, metrics=[{"name": "speed", "type": "Int16", "value": value} for value in (22, 23)])
-        assert [answers.next(ANSWERS)["result"] for _ in range(2)] == ["ok", "ok"]
+        assert answers.next(ANSWERS).items() >= {"result": "ok", "written": 2}.items()
+        host.send(topic=DCMD, metrics=[{"name": "speed", "type": "Int16", "value": value} for value in (24, 3001)])
+        assert answers.next(ANSWERS).items() >= {"result": "out_of_range", "written": 0, "tag": "speed"}.items()
         with login(broker, "raw") as raw:
             raw.publish(DCMD, b"\xff\xff", 1)
             for qos in (1, 0):    # the first could be redelivered
@@ -325,7 +327,7 @@ def test_commands_obey_writers_and_limits_and_are_audited(port):
         eventually(lambda: all(reason in broker.log_text() for reason in ("it is retained", "it needs a timestamp", "no such device")))
         assert [request.count for request in relay.writes()] == [2**16 - 5, 20, 20, 20, 22, 23, 2**16 - 6]
         audit = [json.loads(line).get("command") for file in broker.folder.rglob("audit.log") for line in file.read_text().splitlines()]
-        assert [(c["sender"], c["value"], c["result"]) for c in audit if c][:3] == [("guest", 1, "denied")] * 2 + [("scada", -5, "ok")]
+        assert [(c["sender"], c.get("value"), c["result"]) for c in audit if c][:3] == [("guest", 1, "denied")] * 2 + [("scada", -5, "ok")]
 
 
 @pytest.mark.parametrize("version", ["v4", "v5"])

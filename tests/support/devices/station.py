@@ -14,6 +14,7 @@
 
 A part has a `serial` from 4711 on, and the `torque` of torque_of(). `temperature` is in the record too, and `setpoint` takes commands.
 With a counter, `gives_up_s` limits the wait, and `resets_at` makes the PLC clear that count when its part has ended.
+With `recipe_size`, the PLC also has so many writable `parameters` at adjacent addresses, and the writable bits `valid` and `alive`.
 """
 import json
 import queue
@@ -57,8 +58,11 @@ def torque_of(serial: int) -> float:
 class PartStation:
     """The program. A subclass has the memory and the protocol."""
 
-    def __init__(self, handshake: str = "counter") -> None:
+    def __init__(self, handshake: str = "counter", recipe_size: int = 0) -> None:
         self.handshake = handshake
+        self.parameters = tuple(f"p{n}" for n in range(recipe_size))
+        self.numbers, self.bits = NUMBERS + self.parameters, BITS + ("valid", "alive") * (recipe_size > 0)
+        self.tags = self.numbers + self.bits
         self.trigger, self.acknowledge = HANDSHAKES[handshake]
         self.port = 0
         self.waits_s: list[float] = []    # from each trigger to its acknowledgement
@@ -91,7 +95,7 @@ class PartStation:
 
     def device(self, name: str, topic: str, settings: str = "", port: int | None = None) -> str:
         """`settings` override the others. port: of a relay before the PLC."""
-        tags = "\n".join(f"tags.{tag} {{ {self._place(tag)}\n{KEYS.get(tag, '')} }}" for tag in NUMBERS + BITS)
+        tags = "\n".join(f"tags.{tag} {{ {self._place(tag)}\n{KEYS.get(tag, '' if tag in NUMBERS else 'writable = true')} }}" for tag in self.tags)
         return (f'devices.{name} {{ topic = "{topic}", period = 50ms, {self._connection(port or self.port)}\n{tags}\n'
                 f"records.part {{ trigger = {self.trigger}, acknowledge = {self.acknowledge}, tags = [serial, torque, temperature] }}\n"
                 f"{settings}\n}}\n")
@@ -116,6 +120,13 @@ class PartStation:
 
     def writes(self, tag: str = "setpoint") -> list[int]:
         return [write.value for write in list(self._writes) if write.tag == tag]
+
+    def all_writes(self) -> list[Write]:
+        return list(self._writes)
+
+    def recipe(self, value: int) -> list[tuple[str, int]]:
+        """Writes that give every parameter this value."""
+        return [("valid", False), *((tag, value) for tag in self.parameters), ("valid", True)]
 
     def _begin_part(self) -> None:
         serial, is_counted = FIRST_SERIAL + len(self._made), self.handshake == "counter"
@@ -192,13 +203,13 @@ StartTcpServer(context=context_of(hr=registers, ir=Block(1, [0]), co=coils), add
 
 
 class ModbusStation(PartStation):
-    def __init__(self, handshake: str = "counter", host: str = "127.0.0.1", port: int | None = None) -> None:
-        super().__init__(handshake)
+    def __init__(self, handshake: str = "counter", host: str = "127.0.0.1", port: int | None = None, recipe_size: int = 0) -> None:
+        super().__init__(handshake, recipe_size)
         self.host, self.port = host, port or free_port()
 
     def _open(self) -> None:
         self._server: Any = self._stack.enter_context(subprocess.Popen(
-            [sys.executable, "-c", MODBUS_SERVER, self.host, str(self.port), json.dumps([NUMBERS, BITS])],
+            [sys.executable, "-c", MODBUS_SERVER, self.host, str(self.port), json.dumps([self.numbers, self.bits])],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, bufsize=0, preexec_fn=_die_with_parent))
         self._stack.callback(self._server.kill)
         eventually(self._listens)
@@ -218,25 +229,25 @@ class ModbusStation(PartStation):
         return f'driver = modbus, tcp = "{self.host}:{port}"'
 
     def _place(self, tag: str) -> str:
-        return f"table = coil, address = {BITS.index(tag)}" if tag in BITS else f"address = {NUMBERS.index(tag)}"
+        return f"table = coil, address = {self.bits.index(tag)}" if tag in self.bits else f"address = {self.numbers.index(tag)}"
 
 
 class OpcUaStation(PartStation):
     """plc: a running server to share, in which this station has the folder `name`. By default it starts its own."""
 
-    def __init__(self, handshake: str = "counter", plc: Any = None, name: str = "Station") -> None:
-        super().__init__(handshake)
+    def __init__(self, handshake: str = "counter", plc: Any = None, name: str = "Station", recipe_size: int = 0) -> None:
+        super().__init__(handshake, recipe_size)
         self.plc, self.name = plc, name
 
     def _open(self) -> None:
         self.plc = self.plc or self._stack.enter_context(Plc())
         self.port = self.plc.port
-        for tag in NUMBERS + BITS:
-            self.plc.add(f"{self.name}.{tag}", *(("Boolean", False) if tag in BITS else ("UInt16", 0)))
-        self.plc.watchWrites(self.name, NUMBERS + BITS)
+        for tag in self.tags:
+            self.plc.add(f"{self.name}.{tag}", *(("Boolean", False) if tag in self.bits else ("UInt16", 0)))
+        self.plc.watchWrites(self.name, self.tags)
 
     def set(self, **values: int) -> None:
-        self.plc.setEach({f"{self.name}.{tag}": bool(value) if tag in BITS else value for tag, value in values.items()})
+        self.plc.setEach({f"{self.name}.{tag}": bool(value) if tag in self.bits else value for tag, value in values.items()})
 
     def _take_writes(self, timeout_s: float) -> list[Write]:
         return [Write(*write) for write in self.plc.takeWrites(self.name, 1000 * timeout_s)]
@@ -251,25 +262,25 @@ class OpcUaStation(PartStation):
 class S7Station(PartStation):
     """Each tag has a word of DB1, and a boolean is the first bit of its word."""
 
-    TAGS = NUMBERS + BITS
     FUNCTION, WRITE, BIT_ADDRESS, DATA = 17, 5, slice(28, 31), 35    # in the packet of a request with one item
 
     def _open(self) -> None:
         self._seen: queue.SimpleQueue[Write] = queue.SimpleQueue()
-        self.cpu = self._stack.enter_context(snap7.Snap7({1: 2 * len(self.TAGS)}))
+        self.cpu = self._stack.enter_context(snap7.Snap7({1: 2 * len(self.tags)}))
         self._tap = self._stack.enter_context(snap7.Tap(self.cpu))
         self._tap.change, self.port = self._watch, self._tap.port
 
     def _watch(self, request: bytes, answer: bytes) -> bytes:
         self._tap.conversation.clear()
         if len(request) > self.DATA and request[snap7.KIND] != snap7.USER_DATA and request[self.FUNCTION] == self.WRITE:
-            tag = self.TAGS[int.from_bytes(request[self.BIT_ADDRESS], "big") // 16]
-            self._seen.put(Write(tag, int.from_bytes(request[self.DATA:][:1 if tag in BITS else 2], "big"), time.time()))
+            first = int.from_bytes(request[self.BIT_ADDRESS], "big") // 16
+            for tag, at in zip(self.tags[first:], range(self.DATA, len(request), 2)):
+                self._seen.put(Write(tag, int.from_bytes(request[at:][:1 if tag in self.bits else 2], "big"), time.time()))
         return answer
 
     def set(self, **values: int) -> None:
         for tag, value in values.items():
-            self.cpu.write(1, 2 * self.TAGS.index(tag), struct.pack("B" if tag in BITS else ">H", value))
+            self.cpu.write(1, 2 * self.tags.index(tag), struct.pack("B" if tag in self.bits else ">H", value))
 
     def _take_writes(self, timeout_s: float) -> list[Write]:
         try:
@@ -281,5 +292,5 @@ class S7Station(PartStation):
         return f'driver = s7, endpoint = "127.0.0.1:{port}"'
 
     def _place(self, tag: str) -> str:
-        offset = 2 * self.TAGS.index(tag)
-        return f'address = "DB1.DBX{offset}.0", type = Bool' if tag in BITS else f'address = "DB1.DBW{offset}", type = UInt'
+        offset = 2 * self.tags.index(tag)
+        return f'address = "DB1.DBX{offset}.0", type = Bool' if tag in self.bits else f'address = "DB1.DBW{offset}", type = UInt'

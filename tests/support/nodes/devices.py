@@ -46,6 +46,12 @@ def command(command_id, tag, value, in_seconds=600, **fields):
     return json.dumps({"id": command_id, "tag": tag, "value": value, "exp": int((time.time() + in_seconds) * 1000), **fields}).encode()
 
 
+def recipe(command_id, writes, in_seconds=600, **fields):
+    """writes: pairs of a tag and its value."""
+    listed = [{"tag": tag, "value": value} for tag, value in writes]
+    return json.dumps({"id": command_id, "writes": listed, "exp": int((time.time() + in_seconds) * 1000), **fields}).encode()
+
+
 def send_and_hang_up(broker, username, topic, payload):
     """At QoS 2 in a durable session. The connection ends before PUBREC, which leaves an unconfirmed receipt."""
     sender = login(broker, "sender", username=username, version=4, clean=False)
