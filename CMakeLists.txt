@@ -237,7 +237,7 @@ endfunction()
 ms_library(broker/lib/base    LOG BASE    LINK ${BASE_LIBS})
 ms_library(broker/lib/mqtt    LOG BASE    USES broker/lib/base)
 ms_library(broker/lib/expr    LOG BASE    USES broker/lib/base LINK PkgConfig::PCRE2)
-ms_library(conf               LOG CONF    USES broker/lib/expr broker/lib/mqtt)
+ms_library(conf               LOG CONF    USES broker/lib/expr broker/lib/mqtt LINK ${ZSTD})
 ms_library(broker/lib/client  LOG BASE    USES conf LINK ${GRPC_LIBS})
 ms_library(broker/lib/db      LOG BASE    USES broker/lib/client LINK ${POSTGRESQL_LIBS} ${MYSQL_LIBS} ${REDIS_LIBS} ${MONGODB_LIBS})
 

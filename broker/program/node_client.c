@@ -20,6 +20,7 @@
 #include "broker/lib/base/mem.h"
 #include "broker/program/commands.h"
 #include "broker/program/options.h"
+#include "conf/settings/changes/stored_files.h"
 #include "conf/settings/features/managed.h"
 #include "conf/settings/features/proxy_setting.h"
 #include "conf/settings/output/hidden.h"
@@ -59,6 +60,7 @@ int program_check(const struct options *o)
         conf_find_hidden(&source, conf, &report);
         setting_levels_report(conf, &report);
         acl_edits_find_hidden(&source, conf, false, &report);
+        stored_files_find_edits(conf, &report);
         dry_run(conf, &report);
         report_migrate_command(conf, &source, &report);
     }

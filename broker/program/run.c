@@ -37,6 +37,7 @@
 #include "broker/program/logging.h"
 #include "broker/program/options.h"
 #include "broker/store/node_state.h"
+#include "conf/settings/changes/stored_files.h"
 #include "conf/settings/features/proxy_setting.h"
 
 #define DRAIN_MS 5000u
@@ -102,6 +103,7 @@ static enum status start_broker(struct broker *b)
 
     if (st != ST_OK)
         return st;
+    (void)!stored_files_unpack_in(b->data_dir); /* a reader that lacks its file raises an alarm */
     if (node_state_expects_peers(b->data_dir, b->conf)) {
         admin_listen(controls_admin(b));
         edge_notify("READY=1");    /* else `systemctl start` would wait for the other nodes too */

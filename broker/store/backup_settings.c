@@ -7,6 +7,7 @@
 
 #include "broker/lib/base/file.h"
 #include "broker/lib/base/log.h"
+#include "conf/settings/changes/stored_files.h"
 
 #define SETTINGS "configs/" BACKUP_SETTINGS_FILE
 #define RESTORED "store/" BACKUP_SETTINGS_FILE
@@ -58,6 +59,8 @@ enum status backup_settings_install(const char *data_dir, struct view text)
         st = report_failure("rename", path.text);
     if (st == ST_OK && text.len > 0)
         st = file_replace(path.text, text, 0600);
+    if (st == ST_OK)
+        st = stored_files_unpack(folder.text, text);
     return st == ST_OK ? remove_from_store(data_dir, MARKER) : st;
 }
 

@@ -9,8 +9,11 @@
 #include <unistd.h>
 
 #include "broker/lib/base/file.h"
+#include "broker/lib/base/file_io.h"
 #include "broker/lib/base/log.h"
+#include "conf/settings/changes/applied_files.h"
 #include "conf/settings/changes/entries.h"
+#include "conf/settings/changes/stored_files.h"
 #include "conf/settings/changes/write_back.h"
 #include "conf/settings/checks/unknown.h"
 #include "conf/settings/compat/old_forms.h"
@@ -417,15 +420,30 @@ static enum status write_text(const char *path, struct view text)
     return ok ? ST_OK : ST_IO;
 }
 
+static enum status write_with_files(const char *path, struct view text)
+{
+    enum status st = stored_files_unpack(stored_files_folder(path).text, text);
+
+    return st == ST_OK ? write_text(path, text) : st;
+}
+
 static enum status write_values(struct put *p, const char *path, struct conf_value *values)
 {
-    struct buffer text;
-    enum status   st;
+    struct buffer settings = {}, previous = {}, text = {};
+    enum status   st = ST_INVALID;
 
-    buffer_init(&text);
-    conf_rule_lines_write(&p->wanted.arena, values, &text);
-    st = write_text(path, buffer_view(&text));
+    conf_rule_lines_write(&p->wanted.arena, values, &settings);
+    (void)!file_read_quietly(p->file->path, SIZE_MAX, &previous);
+    if (stored_files_pack(stored_files_folder(path).text, buffer_view(&settings), buffer_view(&previous), &text) ==
+        ST_OK)
+        st = write_with_files(path, buffer_view(&text));
+    else
+        refuse(p, "files",
+               "the stored tag lists and access rules exceed 750 kB after compression; name a large one in the "
+               "configuration file of each node instead");
     buffer_fini(&text);
+    buffer_fini(&previous);
+    buffer_fini(&settings);
     return st;
 }
 
@@ -519,6 +537,21 @@ static enum status finish(const char *path, char *part, enum status st)
     return st;
 }
 
+/* The same after a change that may have replaced stored files. */
+static enum status finish_and_sweep(const char *path, char *part, enum status st)
+{
+    struct buffer previous = {}, text = {};
+    bool          are_read =
+        st == ST_OK && file_read(path, SIZE_MAX, &previous) == ST_OK && file_read(part, SIZE_MAX, &text) == ST_OK;
+
+    st = finish(path, part, st);
+    if (st == ST_OK && are_read)
+        stored_files_sweep(stored_files_folder(path).text, buffer_view(&text), buffer_view(&previous));
+    buffer_fini(&text);
+    buffer_fini(&previous);
+    return st;
+}
+
 static enum status replace_file(struct put *p, struct conf_value *after, struct conf_value *asked)
 {
     char       *part = part_of(p->file->path);
@@ -528,7 +561,7 @@ static enum status replace_file(struct put *p, struct conf_value *after, struct 
         st = ST_INVALID;
     if (st == ST_OK && p->file->agree)
         st = p->file->agree(p->file->arg, part);
-    return finish(p->file->path, part, st);
+    return finish_and_sweep(p->file->path, part, st);
 }
 
 /* ---- one rule or action ---- */
@@ -683,6 +716,9 @@ enum status conf_cluster_file_change(const struct conf_cluster_file *f, const st
     hocon_init(&p.before, &p.report);
     if ((c->file ? hocon_add_file(&p.wanted, c->file, true) : hocon_add_text(&p.wanted, "request", c->text)) == ST_OK)
         asked = hocon_resolve(&p.wanted);
+    if (asked && c->file && f->stores != CONF_STORES_NO_FILES &&
+        !(asked = applied_files_store(&p.wanted.arena, f, c, asked)))
+        goto out;
     if (asked && change_one_entry(&p, asked, &st))
         goto out;
     if (asked)
@@ -711,7 +747,7 @@ static enum status try_text(const struct conf_cluster_file *f, const char *part,
 {
     struct put   p = { .file = f };
     struct conf *conf = NULL;
-    enum status  st = write_text(part, text);
+    enum status  st = write_with_files(part, text);
 
     conf_report_init(&p.report);
     if (st == ST_OK && conf_load_trial(f->source, part, NULL, &conf, &p.report) != ST_OK) {
@@ -733,7 +769,7 @@ enum status conf_cluster_file_take(const struct conf_cluster_file *f, struct vie
     if (next)
         return replace_known(f, text, next, false);
     part = part_of(f->path);
-    return finish(f->path, part, try_text(f, part, text));
+    return finish_and_sweep(f->path, part, try_text(f, part, text));
 }
 
 enum status conf_cluster_file_try(const struct conf_cluster_file *f, struct view text)

@@ -45,6 +45,7 @@
 #include "broker/store/node_state.h"
 #include "cluster/consensus/cluster.h"
 #include "cluster/tables/tables.h"
+#include "conf/settings/changes/stored_files.h"
 #include "conf/settings/cluster_file.h"
 
 enum { IDS_AT_ONCE = 64 };    /* sessions copied by a worker in one go */
@@ -184,9 +185,8 @@ static void write_tables(struct writer *w)
 static void write_selected_settings(struct writer *w)
 {
     char         *path = settings_file(w->broker);
-    struct buffer text;
+    struct buffer text = {}, stored = {}, packed = {};
 
-    buffer_init(&text);
     for (size_t i = 0; i < json_array_size(w->selection.root_keys); i++) {
         struct view   root = view_of(json_string_value(json_array_get(w->selection.root_keys, i)));
         struct buffer value;
@@ -196,8 +196,13 @@ static void write_selected_settings(struct writer *w)
             buffer_printf(&text, "%.*s = %.*s\n", VIEW_ARG(root), VIEW_ARG(buffer_view(&value)));
         buffer_fini(&value);
     }
+    w->failed |=
+        shared_settings_text(w->broker, &stored) != ST_OK ||
+        stored_files_pack(stored_files_folder(path).text, buffer_view(&text), buffer_view(&stored), &packed) != ST_OK;
     if (buffer_len(&text) > 0)
-        put_line(w, json_pack("{s:o, s:b}", "settings", json_text(buffer_view(&text)), "merge", 1));
+        put_line(w, json_pack("{s:o, s:b}", "settings", json_text(buffer_view(&packed)), "merge", 1));
+    buffer_fini(&packed);
+    buffer_fini(&stored);
     buffer_fini(&text);
     free(path);
 }

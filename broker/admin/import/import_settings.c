@@ -20,6 +20,7 @@
 #include "broker/admin/settings/shared_settings.h"
 #include "broker/core/broker.h"
 #include "broker/store/node_state.h"
+#include "conf/settings/changes/stored_files.h"
 #include "conf/settings/compat/old_forms.h"
 #include "conf/settings/features/bundles.h"
 #include "conf/settings/features/exporter_choice.h"
@@ -33,6 +34,7 @@
 
 struct trial {
     struct import_plan     *plan;
+    struct view             text;    /* the archive's cluster.hocon */
     struct hocon            hocon;
     struct conf_value      *tree;
     json_t                 *digests; /* import_merge.h */
@@ -122,7 +124,9 @@ static void try_on_main(void *arg)
     conf_value_write(t->tree, &t->plan->settings);
     settings_preview_fini(&t->preview);
     change = change_of(t->plan);
-    t->status = settings_preview(t->plan->admin, &change, &t->preview);
+    t->status = stored_files_unpack(file_join(t->plan->broker->data_dir, "configs").text, t->text);
+    if (t->status == ST_OK) /* a change that sweeps these copies also ends the import */
+        t->status = settings_preview(t->plan->admin, &change, &t->preview);
 }
 
 static enum status find_usable_part(struct trial *t)
@@ -294,7 +298,7 @@ static enum status plan_tree(struct trial *t, struct conf_value *stored)
 
 enum status import_plan_settings(struct import_plan *p, struct view cluster_hocon)
 {
-    struct trial       t = { .plan = p };
+    struct trial       t = { .plan = p, .text = cluster_hocon };
     struct conf_report report;
     struct hocon       stored;
     enum status        st;

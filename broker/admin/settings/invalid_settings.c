@@ -14,6 +14,7 @@
 #include "broker/lib/base/alarm.h"
 #include "broker/store/node_state.h"
 #include "cluster/membership/link_check.h"
+#include "conf/settings/changes/stored_files.h"
 #include "conf/settings/checks/unused_guards.h"
 #include "conf/settings/load.h"
 #include "conf/settings/output/hidden.h"
@@ -146,6 +147,7 @@ static json_t *wanted_hidden(const struct broker *b)
     conf_report_init(&report);
     conf_find_hidden(&b->source, b->conf, &report);
     acl_edits_find_hidden(&b->source, b->conf, true, &report);
+    stored_files_find_edits(b->conf, &report);
     base_edits_find_hidden(b, &report);
     want_alarms(wanted, &report, CONF_WARNING, HIDDEN_PREFIX);
     conf_report_fini(&report);
