@@ -102,6 +102,7 @@ class Case:
                 wait_until(lambda: is_taken(message), lambda: f"the disk is full of what nobody is owed: {self.plant.backlogs()}")
                 if message.number % 32 == 0 and self.is_owed(message):
                     wait_until(lambda: message.number in self.receiver.numbers(), "the open message holds up the others")
+        wait_until(lambda: self.plant.backlog_bytes() < (VOLUME_MIB << 20) // 16, lambda: f"the disk holds {self.plant.backlogs()}")
 
     def send(self):
         for sender in self.senders.values():

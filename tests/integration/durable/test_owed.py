@@ -8,6 +8,7 @@ import pytest
 
 from support.faults.volume import leave_free, small_volume
 from support.mqtt.durable_steps import all_messages, come, crash, payloads
+from support.mqtt.mqtt_raw import PUBACK, PUBLISH, ack
 from support.nodes.broker import SECURE, Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
@@ -99,13 +100,21 @@ def test_an_unsubscribed_filter_stores_nothing_new_and_is_no_subscriber(size):
         assert rest_of(b, "gone", 20) == owed
 
 
-@pytest.mark.slow
-def test_a_group_of_a_cluster_ends_soon_after_its_last_member_has_unsubscribed():
-    with brokers(3) as (b, last, _), session(last, "member") as member:
-        member.subscribe(f"$share/g/{FILTER}", 1)
-        assert burst(b, [b"owed"]) == {0}
-        assert member.unsubscribe(f"$share/g/{FILTER}").codes == [0]
+@pytest.mark.parametrize("size", [1, THREE])
+def test_a_group_ends_soon_after_its_last_unsubscribe_and_the_member_keeps_its_open_message(size):
+    with brokers(size) as (b, last, _):
+        with session(last, "member") as member:
+            member.subscribe(f"$share/g/{FILTER}", 1)
+            assert burst(b, [b"acknowledged late", b"open"]) == {0}
+            first, _ = member.wait_for(PUBLISH), member.wait_for(PUBLISH)
+            assert member.unsubscribe(f"$share/g/{FILTER}").codes == [0]
+            member.send_bytes(ack(PUBACK, first.packet_id))
+            member.disconnect()
         eventually(lambda: burst(last, [b"later"]) == {NO_SUBSCRIBERS}, 50, pause=1)    # the search for filters without readers takes 60 s
+        if size == 1:
+            b.barrier()
+            crash(b)
+        assert rest_of(b, "member", 1) == [b"open"]
 
 
 @pytest.mark.parametrize("size", [1, THREE])

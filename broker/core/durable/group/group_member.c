@@ -639,15 +639,48 @@ static void drop_prepared(struct session *s, struct inflight_slot *slot, uint16_
         session_unsend(s, packet_id);
 }
 
-/* False: the message stays with the session. */
-static bool give_back(struct session *s, struct inflight_slot *slot, uint16_t packet_id)
+void group_member_unsubscribes(struct session *s, struct view text)
+{
+    struct durable_session *ds = s->durable;
+    struct session_request *r = nullptr;
+    uint16_t               *ids = inflight_copy_ids(&s->inflight);
+
+    for (const uint16_t *id = ids; *id; id++) {
+        const struct inflight_slot *slot = inflight_find(&s->inflight, *id);
+        struct progress_item        item = { .kind = PROGRESS_WINDOW_PUT };
+        struct buffer               room = { 0 };
+        struct origin              *o;
+
+        if (!slot->group || slot->group->is_queue || slot->group->log_name != stable_hash(text) ||
+            slot->state != INFLIGHT_QOS1_SENT || origins_find(&ds->origins, *id))
+            continue;
+        o = origins_add(&ds->origins, *id);
+        o->noted = durable_inline_row(ds, o, &item.window, &room);
+        if (o->noted) {
+            r = r ? durable_progress_next(r) : durable_progress_begin(ds);
+            progress_add(&r->request.commands, &item);
+        }
+        buffer_fini(&room);
+    }
+    if (r)
+        session_request_send(r);
+    free(ids);
+}
+
+/* False: the message stays with the session. `keeps_copy`: the session keeps what group_member_unsubscribes() has stored. */
+static bool give_back(struct session *s, struct inflight_slot *slot, uint16_t packet_id, bool keeps_copy)
 {
     if (slot->group->is_queue)
         queue_group_suspect(s->worker, slot->group, slot->message);
     else if (slot->state != INFLIGHT_QOS1_SENT ||
              !log_group_back(s->worker, slot->group, slot->message, RETURN_UNACKNOWLEDGED))
         return false;
-    session_unsend(s, packet_id);
+    if (keeps_copy && s->durable && !slot->group->is_queue && origins_find(&s->durable->origins, packet_id)) {
+        shared_group_unref(slot->group);
+        slot->group = nullptr;
+    } else {
+        session_unsend(s, packet_id);
+    }
     return true;
 }
 
@@ -666,7 +699,7 @@ void group_member_return_chosen(struct session *s, slot_choice_fn *is_chosen, vo
         if (!g || !shared_log(g) || (is_chosen && !is_chosen(s, slot, arg)))
             continue;
         (void)shared_group_ref(g);
-        if (give_back(s, slot, *id))
+        if (give_back(s, slot, *id, !is_chosen))
             groups[count++] = g;
         else
             shared_group_unref(g);

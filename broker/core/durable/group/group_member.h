@@ -16,7 +16,7 @@
  *
  * Threads    the session's worker.
  */
-#include "broker/lib/base/base.h"
+#include "broker/lib/base/view.h"
 
 struct inflight_slot;
 struct message;
@@ -41,6 +41,9 @@ void group_member_return_denied(struct session *s);
 /* The same for the chosen messages in flight that came from a group in the log. */
 typedef bool slot_choice_fn(struct session *s, const struct inflight_slot *slot, void *arg);
 void         group_member_return_chosen(struct session *s, slot_choice_fn *is_chosen, void *arg);
+/* A durable session leaves the group `text`, which may then end. So it stores the QoS 1 messages that it has begun to send
+ * [MQTT-3.10.4-3]. */
+void group_member_unsubscribes(struct session *s, struct view text);
 /* It has room again. */
 void group_member_has_room(struct session *s);
 /* The client has gone. What it has not acknowledged stays with its session until it is back; but not QoS 1 where there are

@@ -14,6 +14,7 @@
 #include "broker/core/durable/durable_limits.h"
 #include "broker/core/durable/durable_parts.h"
 #include "broker/core/durable/feed/log_channel.h"
+#include "broker/core/durable/group/group_member.h"
 #include "broker/core/durable/group/log_group.h"
 #include "broker/core/durable/interest/durable_audit.h"
 #include "broker/core/durable/session/draining.h"
@@ -676,6 +677,8 @@ void durable_unsubscribe(struct session *s, const struct topic_filter *filter, d
     }
     if (sub)
         put_inline_windows(s, sub);
+    if (topic_filter_is_shared(filter))
+        group_member_unsubscribes(s, it.text);
     r = mem_zalloc(sizeof(*r));
     durable_request_init(&r->request, ds->shard, unsub_done);
     r->ds = ds;
