@@ -10,7 +10,7 @@
 #include "broker/lib/base/log.h"
 
 enum {
-    QUIET_MS = 5 * 60 * 1000,    /* an alarm stays at least so long after the last loss */
+    QUIET_MS = 5 * 60 * 1000,    /* an alarm stays at least so long after the last loss, unless the rule is edited */
     COLUMNS_MS = 60000,
 };
 
@@ -78,11 +78,14 @@ static void sample_alarm(const struct rule *r, enum rule_alarm which, uint64_t n
     char                     name[600];
     json_t                  *at_loss;
 
+    if (watch->until_ms > 0 && watch->text_hash != hash_view(view_of(r->text)))
+        watch->until_ms = now_ms; /* the statement that has failed is gone */
     if (losses > watch->losses)
         watch->until_ms = now_ms + QUIET_MS;
     watch->losses = losses;
     if (watch->until_ms == 0)
         return;
+    watch->text_hash = hash_view(view_of(r->text));
     if (which == RULE_ALARM_FAILING)
         (void)snprintf(name, sizeof(name), "rule_failing/%s", r->id);
     else
@@ -105,11 +108,12 @@ static void sample_columns(const struct rule *r, uint64_t now_ms)
 
     if (!sql_lookup_table(r->sql, 0).p || now_ms < watch->until_ms || matched == watch->losses)
         return;
-    *watch = (struct rule_alarm_watch){ matched, now_ms + COLUMNS_MS };
+    *watch = (struct rule_alarm_watch){ .losses = matched, .until_ms = now_ms + COLUMNS_MS };
     if (rule_review_columns(r->sql, why, sizeof(why)))
         return;
     (void)rule_failures_count(&r->counters->failures, why);
     r->counters->alarms[RULE_ALARM_FAILING].until_ms = now_ms + QUIET_MS;
+    r->counters->alarms[RULE_ALARM_FAILING].text_hash = hash_view(view_of(r->text));
 }
 
 void rule_alarms_sample(const struct rule_set *set)

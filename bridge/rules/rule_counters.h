@@ -39,6 +39,7 @@ enum rule_alarm { RULE_ALARM_FAILING, RULE_ALARM_DROPPING, RULE_ALARMS };
 struct rule_alarm_watch {
     uint64_t losses;      /* at the last sample */
     uint64_t until_ms;    /* monotonic; the alarm is active until then */
+    uint64_t text_hash;   /* of the statement at the last sample */
 };
 
 struct rule_counters {

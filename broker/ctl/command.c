@@ -323,6 +323,7 @@ static const struct ctl_command commands[] = {
     { "vm",                 "[<what>]",    "Show resource usage: load, memory, process, io or ports", 0, 1, ctl_vm },
     { "doctor",             "[--azure]",   "Check limits, ports, disk, certificates, clock and settings; --azure: each Azure service, too", 0, 1, ctl_doctor },
     { "diagnose",           "[--client <name>] [--topic <topic>] [--device <name>] [--wait <s>]", "Show where their messages stop; exits with 0 only if one was seen and nothing stops it", 2, 8, ctl_diagnose },
+    { "health",             "[<kind>]",    "Show the state of each rule, action, connector, source, listener, device, site and link", 0, 1, ctl_health },
     { "refusals",           "[<clientid>]", "List refused connections and dropped messages, by client and cause", 0, 1, ctl_refusals },
     { "clients list",       "",            "List connected and offline sessions",       0, 0, ctl_clients_list },
     { "clients show",       "<clientid>",  "Show one session",                      1, 1, ctl_clients_show },

@@ -161,7 +161,7 @@ ctl_run_fn ctl_topics_list, ctl_topics_show, ctl_exclusive_list, ctl_exclusive_d
 /* ---- command_admit.c, command_diagnosis.c ---- */
 
 ctl_run_fn ctl_admit, ctl_admitted_list, ctl_admitted_set, ctl_admitted_remove;
-ctl_run_fn ctl_diagnose, ctl_refusals, ctl_acl_explain;
+ctl_run_fn ctl_diagnose, ctl_health, ctl_refusals, ctl_acl_explain;
 
 /* ---- command_data.c ---- */
 

@@ -1,4 +1,4 @@
-/* command_diagnosis.c - `ctl diagnose`, `ctl refusals` and `ctl acl explain`: where messages stop. */
+/* command_diagnosis.c - `ctl diagnose`, `ctl health`, `ctl refusals` and `ctl acl explain`: where messages stop. */
 #include <stdlib.h>
 
 #include "broker/ctl/command.h"
@@ -65,6 +65,40 @@ void ctl_diagnose(const struct ctl_request *r, struct ctl_reply *reply)
         print_diagnosis(&reply->text, answer);
     json_decref(answer);
     buffer_fini(&query);
+}
+
+static void print_health(struct buffer *out, json_t *row)
+{
+    static const char *const fields[][2] = { { "name", " " }, { "state", ": " }, { "node", " on " }, { "reason", ": " } };
+
+    buffer_printf(out, "%-8s %s", json_text_at(row, "health"), json_text_at(row, "kind"));
+    for (size_t i = 0; i < ARRAY_LEN(fields); i++) {
+        if (json_object_get(row, fields[i][0])) {
+            buffer_printf(out, "%s", fields[i][1]);
+            ctl_print_value(out, json_object_get(row, fields[i][0]));
+        }
+    }
+    buffer_printf(out, "\n");
+}
+
+void ctl_health(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    char       *asked = ctl_escaped(r->arg_count > 0 ? r->args[0] : "");
+    json_t     *answer = nullptr, *list = json_array(), *rows, *row;
+    const char *kind, *name;
+
+    if (ctl_rest(r, reply, &answer, "GET", nullptr, "/health%s%s", *asked ? "?kind=" : "", asked)) {
+        json_object_foreach(answer, kind, rows) {
+            json_object_foreach(rows, name, row) {
+                (void)json_object_update_new(row, json_pack("{s:s, s:s}", "kind", kind, "name", name));
+                (void)json_array_append(list, row);
+            }
+        }
+        ctl_print_rows(r, reply, json_pack("{s:O}", "data", list), "None.", print_health);
+    }
+    json_decref(list);
+    json_decref(answer);
+    free(asked);
 }
 
 static void print_field(struct buffer *out, const char *key, const json_t *value)

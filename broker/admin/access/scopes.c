@@ -39,7 +39,7 @@ static const struct {
 } areas[] = {
     { ANY_SCOPE, ANY_SCOPE,
       "/logout /whoami /user_scopes /api_key_scopes /users/{username}/change_pwd /users/{username}/mfa "
-      "/settings_schema "
+      "/settings_schema /health "
       "/configs_locked /configs_parse" },
     { SCOPE_CONNECTIONS, SCOPE_CONNECTIONS,
       "/clients /clients_v2 /sessions_count /subscriptions /topics /topic_explorer /banned /mqtt/retainer "

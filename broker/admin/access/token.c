@@ -142,6 +142,10 @@ bool login_succeeded(const char *username, const char *peer)
     i = row_of(username, peer, &found);
     if (found)
         memset(&names[i], 0, sizeof(names[i]));
+    for (i = 0; strcmp(peer, LOGIN_ANY_PEER) == 0 && i < NAMES_MAX; i++) {
+        if (strcmp(names[i].username, username) == 0)
+            memset(&names[i], 0, sizeof(names[i]));
+    }
     (void)pthread_mutex_unlock(&lock);
     return found;
 }

@@ -22,5 +22,6 @@ void login_set_limits(struct login_limits l);
  * for the rest of the minute. */
 MUST_USE bool login_is_locked(const char *username, const char *peer);
 void login_failed(const char *username, const char *peer);
-/* Returns whether there were wrong passwords to forget. */
+#define LOGIN_ANY_PEER "*"
+/* Returns whether there were wrong passwords to forget. `peer` may be LOGIN_ANY_PEER. */
 bool login_succeeded(const char *username, const char *peer);

@@ -332,6 +332,7 @@ void api_users_password(struct call *c)
         reply_status(c, st, user);
         return;
     }
+    notices_password_changed(c, user);
     reply_nothing(c);
 }
 

@@ -7,14 +7,15 @@
 struct refusal_rows {
     json_t     *list;
     const char *node;
-    struct view client_id; /* empty: of any client */
+    struct view client_id, username; /* empty: any */
 };
 
 static void add_refusal(const struct log_refusal *r, void *arg)
 {
     const struct refusal_rows *rows = arg;
 
-    if (rows->client_id.len > 0 && !view_eq(rows->client_id, r->who.client_id))
+    if ((rows->client_id.len > 0 && !view_eq(rows->client_id, r->who.client_id)) ||
+        (rows->username.len > 0 && !view_eq(rows->username, r->who.username)))
         return;
     (void)json_array_append_new(rows->list, json_pack("{s:s, s:s, s:o, s:o, s:I, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "node",
                                                       rows->node, "stage", refusal_stage_name(r->stage),
@@ -28,7 +29,7 @@ static void add_refusal(const struct log_refusal *r, void *arg)
 
 void api_refusals(struct call *c)
 {
-    struct refusal_rows rows = { json_array(), c->broker->node_name, call_query(c, "clientid") };
+    struct refusal_rows rows = { json_array(), c->broker->node_name, call_query(c, "clientid"), call_query(c, "username") };
 
     log_refusals_each(add_refusal, &rows);
     together_reply_page(c, rows.list, "time");

@@ -1,4 +1,5 @@
 // api.js - the REST API. The token lives as long as the tab.
+import { inControlWords } from "./controls.js";
 
 // What is wrong with several settings comes as { key: why }.
 function said(message) {
@@ -19,6 +20,7 @@ const SENTENCES = [
     [/^\{"as":.*/, "This ban exists already. Delete it first to change it."],
     [/^(NOT_FOUND|Not Found)$/, "This no longer exists. Go back to the list."],
     [/^Cannot delete (connector )?while .*/, "This is still in use. Remove it from these first:"],
+    [/^(.*: )?not ready, try again$/, "The node cannot do this now: it is starting, or its cluster has no quorum. Overview names the cause. Try again afterwards."],
     [/^data_retention_period: /, "Retention: "],
     [/^authorization\.sources: file: rules:(\d+): /, "rules: Line $1: "],
     [/on node .* cannot listen at .*Address already in use$/, "$&. Choose another port. If nodes share a host, give each its own address for this listener in its configuration file."],
@@ -34,7 +36,7 @@ function explained({ message, actions = [], sources = [], rules = [] }) {
 
 export class ApiError extends Error {
     constructor(status, code, message) {
-        super(said(message) || code);
+        super(inControlWords(said(message)) || code);
         this.status = status;
         this.code = code;
         if (typeof message === "object" && Object.values(message).every((why) => typeof why === "string")) this.reasons = message;
@@ -146,10 +148,11 @@ export async function api(method, path, body, type = "application/json") {
     const json = (answer.headers.get("Content-Type") ?? "").startsWith("application/json");
     const content = text && json ? JSON.parse(text) : text;
 
+    for (const key of ["warnings", "consequences"].filter((name) => Array.isArray(content?.[name]))) content[key] = content[key].map((one) => typeof one === "string" ? inControlWords(one) : one);
     if (answer.ok) return content;
     if (answer.status === 401 && session.token && path !== "/login") {
         dispatchEvent(new Event("login-expired"));
-        throw new ApiError(401, content.code, "Your login has expired, and nothing was changed. Log in, and try again.");
+        throw new ApiError(401, content.code, method === "GET" ? "Your login has ended. Log in again." : "Your login has expired, and nothing was changed. Log in, and try again.");
     }
     if (answer.status === 412) throw new ApiError(412, content.code, "Somebody else has just changed this, so nothing was saved. Try again.");
     throw new ApiError(answer.status, content.code ?? answer.status, explained(content) ?? (content || answer.statusText));
@@ -187,6 +190,9 @@ export async function learn() {
 }
 
 export const has = (row) => !built || built.has(row);
+
+// For a part of a page that the user's scopes may not include: `otherwise` stands for its answer then.
+export const getOr = async (otherwise, path, query) => has(`GET ${path}`) ? get(path, query) : otherwise;
 
 // Names of all nodes, where there are several: a page can then be about one of them.
 export async function severalNodes() {

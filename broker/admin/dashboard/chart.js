@@ -39,11 +39,10 @@ function valueAxis(fromZero) {
 }
 
 // names: one or two series. element.show(points, spanMs, note) draws points, each [time in ms, value, ...], on an axis that ends
-// with the newest. The line is interrupted at a point whose value is unknown (NaN). The note follows the peak.
+// with the newest. A value that is unknown (NaN) leaves a gap in its own line. The note follows the peak.
 // With byPosition, points have their position in a list instead of a time. format() gives the text of a value.
 export function chart(title, names, unit = "", { fromZero = true, byPosition = false, format = rounded } = {}) {
     let points = [];
-    let afterGap = new Set();
     let spanMs = 60000;
     let peakNote = "";
     let pointed = -1;
@@ -56,20 +55,20 @@ export function chart(title, names, unit = "", { fromZero = true, byPosition = f
         h("div.legend", {}, names.map((name, i) => h("span", {}, h(`span.dot.series-${i + 1}`), `${name} `, latest[i])), peak));
 
     // No line would show such a point.
-    const isAlone = (i) => (i === 0 || afterGap.has(points[i])) && (i === points.length - 1 || afterGap.has(points[i + 1]));
+    const isAlone = (index, series) => [index - 1, index + 1].every((other) => !Number.isFinite(points[other]?.[series + 1]));
+    const text = (value) => Number.isFinite(value) ? format(value) : "unknown";
 
     function draw() {
-        const values = points.flatMap((point) => point.slice(1));
+        const values = points.flatMap((point) => point.slice(1)).filter(Number.isFinite);
         const to = points.at(-1)?.[0] ?? Date.now();
 
-        latest.forEach((label, i) => { label.textContent = points.length ? format(points.at(-1)[i + 1]) : "–"; });
-        peak.textContent = `peak ${format(values.reduce((a, b) => Math.max(a, b), values[0] ?? 0))} ${peakNote}`.trim();
+        latest.forEach((label, i) => { label.textContent = points.length ? text(points.at(-1)[i + 1]) : "–"; });
+        peak.textContent = values.length === 0 && points.length > 0 ? "" : `peak ${format(values.reduce((a, b) => Math.max(a, b), values[0] ?? 0))} ${peakNote}`.trim();
         if (plot) {
             plot.setActiveElements([]);
             plot.data.datasets.forEach((series, i) => Object.assign(series, {
-                data: points.map((point) => ({ x: point[0], y: point[i + 1] })), pointRadius: points.map((_, k) => (isAlone(k) ? 2 : 0)),
+                data: points.map((point) => ({ x: point[0], y: Number.isFinite(point[i + 1]) ? point[i + 1] : NaN })), pointRadius: points.map((_, k) => (isAlone(k, i) ? 2 : 0)),
                 borderColor: colour(`--series-${i + 1}`), backgroundColor: colour(`--series-${i + 1}`),
-                segment: { borderColor: ({ p1DataIndex }) => afterGap.has(points[p1DataIndex]) ? "transparent" : undefined },
             }));
             Object.assign(plot.options.scales.x, { min: to - spanMs, max: to });
             plot.update();
@@ -86,7 +85,7 @@ export function chart(title, names, unit = "", { fromZero = true, byPosition = f
         plot?.render();
         if (!point) return;
         tooltip.classList.toggle("left", points.at(-1)[0] - point[0] < spanMs / 2);
-        tooltip.replaceChildren(byPosition ? `Position ${point[0]}` : new Date(point[0]).toLocaleString(), ...names.map((name, i) => h("div", {}, `${name}: ${format(point[i + 1])} ${unit}`)));
+        tooltip.replaceChildren(byPosition ? `Position ${point[0]}` : new Date(point[0]).toLocaleString(), ...names.map((name, i) => h("div", {}, `${name}: ${text(point[i + 1])} ${unit}`)));
     }
 
     // Chart.js keeps a chart until it is destroyed, so the plot lives as long as the element is in the page.
@@ -118,8 +117,7 @@ export function chart(title, names, unit = "", { fromZero = true, byPosition = f
     for (const type of ["pointerleave", "blur"]) canvas.addEventListener(type, () => pointAt(-1));
     new ResizeObserver(followElement).observe(element);
     element.show = (newPoints, newSpanMs, note = "") => {
-        points = newPoints.filter((point) => point.every(Number.isFinite));
-        afterGap = new Set(newPoints.filter((_, i) => i > 0 && !newPoints[i - 1].every(Number.isFinite)));
+        points = newPoints.filter((point) => Number.isFinite(point[0]));
         spanMs = newSpanMs;
         peakNote = note;
         draw();

@@ -111,14 +111,14 @@ void notices_note_kept_message(void)
     has_kept_message = true;
 }
 
-static void share_login(struct call *c, enum notice_kind kind, const char *username)
+static void share_login(struct call *c, enum notice_kind kind, const char *username, const char *peer)
 {
     struct buffer notice;
 
     buffer_init(&notice);
     put_le(&notice, kind, 1);
     put_le_view(&notice, (struct view){ username, strnlen(username, LOGIN_TEXT_MAX) }, 2);
-    put_le_view(&notice, view_of(c->request->peer), 2);
+    put_le_view(&notice, view_of(peer), 2);
     elsewhere_notify(c, buffer_view(&notice), FAILURE_TIMEOUT_MS(CONFIRM_MS), NULL);
     buffer_fini(&notice);
 }
@@ -126,13 +126,19 @@ static void share_login(struct call *c, enum notice_kind kind, const char *usern
 void notices_login_failed(struct call *c, const char *username)
 {
     login_failed(username, c->request->peer);
-    share_login(c, NOTICE_LOGIN_FAILED, username);
+    share_login(c, NOTICE_LOGIN_FAILED, username, c->request->peer);
 }
 
 void notices_login_succeeded(struct call *c, const char *username)
 {
     if (login_succeeded(username, c->request->peer))
-        share_login(c, NOTICE_LOGIN_SUCCEEDED, username);
+        share_login(c, NOTICE_LOGIN_SUCCEEDED, username, c->request->peer);
+}
+
+void notices_password_changed(struct call *c, const char *username)
+{
+    (void)login_succeeded(username, LOGIN_ANY_PEER);
+    share_login(c, NOTICE_LOGIN_SUCCEEDED, username, LOGIN_ANY_PEER);
 }
 
 /* Waiting does not help with a revision that this node cannot use. */

@@ -33,6 +33,8 @@ void notices_note_kept_message(void);
 void notices_login_failed(struct call *c, const char *username);
 /* Forgets the wrong passwords of the user and the request's address, on all nodes. */
 void notices_login_succeeded(struct call *c, const char *username);
+/* The same for every address, so that a new password ends the user's lock. */
+void notices_password_changed(struct call *c, const char *username);
 /* Calls deletion_request_for_rule() on all nodes. */
 void notices_rule_deletion(struct call *c, struct view id);
 

@@ -108,7 +108,7 @@ static char *row_identity(const json_t *row)
     return text;
 }
 
-static void add_figures(json_t *to, const json_t *figures)
+void together_add_figures(json_t *to, const json_t *figures)
 {
     const char *field;
     json_t     *value;
@@ -117,7 +117,7 @@ static void add_figures(json_t *to, const json_t *figures)
         json_t *sum = json_object_get(to, field);
 
         if (json_is_object(value))
-            add_figures(sum, value);
+            together_add_figures(sum, value);
         else if (json_is_integer(value))
             (void)json_object_set_new(to, field, json_integer(json_integer_value(sum) + json_integer_value(value)));
         else if (json_is_real(value))
@@ -153,8 +153,8 @@ static void add_part(json_t *to, const json_t *from)
     (void)json_array_extend(json_object_get(to, "node_metrics"), json_object_get(from, "node_metrics"));
     (void)json_array_extend(json_object_get(to, "node_resource_metrics"),
                             json_object_get(from, "node_resource_metrics"));
-    add_figures(json_object_get(to, "metrics"), json_object_get(from, "metrics"));
-    add_figures(json_object_get(to, "resource_metrics"), json_object_get(from, "resource_metrics"));
+    together_add_figures(json_object_get(to, "metrics"), json_object_get(from, "metrics"));
+    together_add_figures(json_object_get(to, "resource_metrics"), json_object_get(from, "resource_metrics"));
     add_status(to, from);
     if (json_object_get(to, "current_connections"))    /* of a listener */
         (void)json_object_set(to, "current_connections",

@@ -18,6 +18,8 @@ void together_reply_by_node(struct call *c, json_t *own);
 /* An answer is written that shows what is on each node: `node_status` and `node_metrics` get the others' rows, `metrics` and
  * `status` tell of all. */
 void together_parts(struct call *c);
+/* Adds each number of `figures` to the one of its name in `to`. Either may be NULL. */
+void together_add_figures(json_t *to, const json_t *figures);
 
 /* One object: numbers are added, but for what every node counts alike (together.c: shares). */
 json_t *together_numbers(struct call *c, json_t *own);

@@ -23,4 +23,4 @@ def test_a_missing_action_marks_its_rule_and_discarded_records_have_a_column():
         rules = json.loads(subprocess.check_output(["node", ROOT / "tests/support/js/dashboard_rules.js",
                                                     f"http://127.0.0.1:{b.api_port()}/"], stdin=subprocess.DEVNULL, timeout=300))
     shown = {name: [row[column] for column in ("Status", "No result", "Discarded")] for name, row in rules.items()}
-    assert shown == {"good": ["enabled", "3", "0"], "typo": ["missing action pgsql:hott", "0", "3"]}
+    assert shown == {"good": ["running", "3", "0"], "typo": ["failingrule typo names the action pgsql:hott, which does not exist", "0", "3"]}

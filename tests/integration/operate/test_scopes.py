@@ -49,7 +49,7 @@ def test_a_key_without_scopes_reaches_no_route(node):
         for method, operation in methods.items():
             if operation.get("security") != [] and key.request(method.upper(), re.sub(r"\{\w+\}", "x", path), {}).status not in (401, 403):
                 reached.add(path)
-    assert reached == {"/whoami", "/settings_schema", "/configs_locked", "/configs_parse"}
+    assert reached == {"/whoami", "/settings_schema", "/configs_locked", "/configs_parse", "/health"} and key.get("/health").json == {}
 
 
 @pytest.mark.slow

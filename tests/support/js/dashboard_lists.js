@@ -25,7 +25,7 @@ run(async () => {
   page.on('request', (request) => /\/actions\/.*\/metrics/.test(request.url()) && asked.add(request.url()))
   await go(page, 'Connectors')
   await showsActions(50)
-  if (asked.size !== 50) errors.push(`the first page asks for the counters of ${asked.size} actions`)
+  if (asked.size > 0) errors.push(`the first page asks for the counters of ${asked.size} actions`)
   errors.push(...await accessibility(page), ...await layout(page))
   await page.getByRole('button', { name: 'Next' }).click()
   await showsActions(3)

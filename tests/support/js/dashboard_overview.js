@@ -20,7 +20,7 @@ run(async () => {
   seen.dropped = await page.locator('.chart', { hasText: 'Dropped messages' }).locator('.legend').innerText()
   seen.attention = await page.locator('.attention').innerText()
   await page.getByRole('button', { name: /^Show \d\d more/ }).dispatchEvent('click')
-  const lateRule = await page.locator('.part', { hasText: 'enabled' }).getAttribute('data-key')
+  const lateRule = await page.locator('[data-key^="rule/unused"]').last().getAttribute('data-key')
   await page.locator(`[data-key="${lateRule}"]`).dispatchEvent('click')
   await page.locator(`[data-key="${lateRule}"]`, { hasText: 'running, 0/s' }).waitFor()
   await page.locator('.chart', { hasText: ': rate' }).getByText('peak 0').waitFor()

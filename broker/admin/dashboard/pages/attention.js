@@ -1,4 +1,5 @@
 // attention.js - "Needs attention": the overview's findings, gathered by their cause.
+import { inControlWords } from "../controls.js";
 import { h, pill, when } from "../dom.js";
 import { manualLink, placeOfAlarm } from "../manual.js";
 
@@ -11,6 +12,8 @@ const CAUSES = [
     ["nodes", "The other nodes serve its clients. Losing another may cost the quorum.", "Start the node, or remove it with ctl cluster force-leave."],
     ["drain", "The drain lasts until it is stopped, also after a restart.", "Stop the drain when the maintenance is done."],
     ["pending_restart", "The old values are still in force.", "Restart each of these nodes, one at a time, or undo the change."],
+    ["listeners", "Clients cannot connect there.", "Start the listener. If it does not start, its error says why."],
+    ["rule/", "Its messages give no result, and are kept as dead letters.", "Create what it lacks, or correct the rule."],
     ["peer/", "Messages for the other side wait on disk until the queue is full.", "Open the site or link for its last error, and restore the line."],
     ["link/", "The link works, but falls behind or will fail.", "Open the site or link for the figures."],
     ["target/", "Records wait on disk until the action's queue is full.", "Restore the server, or correct the connector's settings."],
@@ -23,7 +26,7 @@ const CAUSES = [
 ];
 
 function rowOf(cause, alarm) {
-    const own = alarm && [cause, alarm.effect, alarm.remedy];
+    const own = alarm && [cause, alarm.effect, inControlWords(alarm.remedy ?? "")];
 
     return CAUSES.find(([start]) => cause.startsWith(start)) ?? own ?? [cause, undefined, "Open the page for the details."];
 }

@@ -4,6 +4,7 @@ import { api, consequencesOf, get, has, mayChange } from "../api.js";
 import { act, button, card, choice, createLink, crumbs, destroyButton, field, goTo, h, pill, submit, table, values } from "../dom.js";
 import { isObject, uploadedPem } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas } from "../form.js";
+import { longTable } from "../lists.js";
 import { placeOfSetting } from "../manual.js";
 import { loadLocks, lockNotice, lockOf, lockWithin } from "../locks.js";
 import { BACKENDS, count, presetOf, schemaOfBackend, state, withStatus } from "./auth.js";
@@ -15,6 +16,7 @@ const CONDITIONS = ["cert_common_name", "cert_ou", "cert_issuer", "cert_subject"
 const ROLE_MATCH = { title: "Conditions", "x-kind": "raw", "x-keys": CONDITIONS, description: `All must hold. In a value, * matches anything. Keys: ${CONDITIONS.join(", ")}.` };
 const OWNERS = { client: "clients", user: "users", everybody: "all" };    // in the order in which they decide
 const NAME_KEYS = { client: "clientid", user: "username" };
+const OWNERS_MAX = 10000;    // in one answer
 const FILE_STORED = "The broker stores these rules, and ignores its ACL file from then on.";
 
 async function explain() {
@@ -96,25 +98,30 @@ async function editRules(place, who, name) {
     }));
 }
 
-async function databaseRules(place, allRoles) {
-    const [all, users, clients] = await Promise.all([get(`${BUILT_IN}/all`), get(`${BUILT_IN}/users`, { limit: 1000 }), get(`${BUILT_IN}/clients`, { limit: 1000 })]);
-    const lists = [...clients.data.map((c) => ["client", c.clientid, c.rules]), ...users.data.map((u) => ["user", u.username, u.rules]), ["everybody", "", all.rules]];
-    const rows = lists.flatMap(([who, name, rules]) => {
-        const ofRoles = rulesOfRoles(allRoles, NAME_KEYS[who], name);
+// Beyond OWNERS_MAX, only the server can search, and only in names.
+async function readOwners(who, search) {
+    const read = (more) => get(`${BUILT_IN}/${OWNERS[who]}`, { limit: OWNERS_MAX, ...more });
+    const first = await read();
 
-        return rules.map((rule, i) => ({ who, name, rule, shadow: shadowOf(rules, i, ofRoles) }));
-    });
+    return first.meta.hasnext && search ? { ...await read({ [`like_${NAME_KEYS[who]}`]: search }), meta: first.meta } : first;
+}
+
+async function databaseRules(place, allRoles, query) {
+    const [all, users, clients] = await Promise.all([get(`${BUILT_IN}/all`), readOwners("user", query.search), readOwners("client", query.search)]);
+    const lists = [...clients.data.map((c) => ["client", c.clientid, c.rules]), ...users.data.map((u) => ["user", u.username, u.rules]), ["everybody", "", all.rules]];
+    const rows = lists.flatMap(([who, name, rules]) => rules.map((rule, i) => ({ who, name, rule, shadow: () => shadowOf(rules, i, rulesOfRoles(allRoles, NAME_KEYS[who], name)) })));
     const form = h("form.bar", {}, field("Applies to", choice("who", ["user", "client", "everybody"])), field("Name", h("input", { name: "name" })),
         field("Permission", choice("permission", ["allow", "deny"])), field("Action", choice("action", ["all", "publish", "subscribe"])),
         field("Topic filter", h("input", { name: "topic", required: true, placeholder: "plant/${clientid}/#" })), h("button.main", {}, "Add"));
 
     submit(place, form, addRule);
-    return card("Rules of the built-in database", h("p", {}, "Roles decide first. Then, from the top, the first rule that matches decides."), form, table([
+    return card("Rules of the built-in database", h("p", {}, "Roles decide first. Then, from the top, the first rule that matches decides."), form, longTable([
         ["Applies to", (r) => `${r.who} ${r.name}`], ["Permission", (r) => pill(r.rule.permission, r.rule.permission === "allow" ? "good" : "bad")], ["Action", (r) => r.rule.action],
-        ["Topic filter", (r) => [h("code", {}, r.rule.topic), shadowMark(r.shadow)]], ["Only for", (r) => limitsOf(r.rule) || undefined],
+        ["Topic filter", (r) => [h("code", {}, r.rule.topic), shadowMark(r.shadow())]], ["Only for", (r) => limitsOf(r.rule) || undefined],
         ["", (r) => mayChange() ? [h("a", { href: `#/access/rules/${r.who}/${encodeURIComponent(r.name)}` }, "Edit"), " ",
             button(place, "Delete", () => deleteRule(r), { kind: "danger" })] : ""],
-    ], rows, "There are no rules."), (users.meta.hasnext || clients.meta.hasnext) && h("p", {}, "Only the first 1,000 users and client IDs are shown."));
+    ], rows, "There are no rules.", { path: "access", query, label: "Search the rules", textOf: (r) => `${r.who} ${r.name} ${ruleText(r.rule)}` }),
+    (users.meta.hasnext || clients.meta.hasnext) && h("p", {}, "Only 10,000 users and client IDs are listed. Search for a name to find the others."));
 }
 
 async function editSource(place, type) {
@@ -136,7 +143,7 @@ function loopbackRule(place, listeners) {
         button(place, "Deny there too", () => api("PUT", "/authorization/settings", { no_match: "deny" }), { sure: "Local clients then need a role or rule. Go on?" }));
 }
 
-async function authorization(place, [part, type, name = ""]) {
+async function authorization(place, [part, type, name = ""], query) {
     if (part === "rules" && Object.hasOwn(OWNERS, type)) return editRules(place, type, name);
     if (part === "sources") return editSource(place, type);
     if (part === "settings") return place.append(crumbs("access", "Authorization", "Settings"), await rootForm("authorization", ["roles", "sources"]));
@@ -155,7 +162,7 @@ async function authorization(place, [part, type, name = ""]) {
     ], rows, "There are no sources."), loopbackRule(place, settings.loopback_exception),
     h("p", {}, h("a", { href: "#/roles" }, "Roles"), ` are evaluated first. If no rule matches${settings.loopback_exception ? " on other listeners" : ""}: `,
         pill(settings.no_match, settings.no_match === "allow" ? "warn" : "soft"), " ", has("GET /configs/{root}") && h("a", { href: "#/access/settings" }, "Authorization settings"))),
-    sources.some((s) => s.type === "built_in_database") ? await databaseRules(place, settings.roles ?? {}) : "", mayChange() ? await explain() : "");
+    sources.some((s) => s.type === "built_in_database") ? await databaseRules(place, settings.roles ?? {}, query) : "", mayChange() ? await explain() : "");
     return undefined;
 }
 
@@ -172,7 +179,7 @@ function roleForm(name, role) {
     });
 }
 
-async function roles(place, [name]) {
+async function roles(place, [name], query) {
     const [list] = await Promise.all([get("/authorization/roles"), loadLocks()]);
     const all = new Map(list.map(({ name: key, ...role }) => [key, role]));
     const keys = [...all.keys()];
@@ -184,13 +191,13 @@ async function roles(place, [name]) {
 
     if (name && !all.has(name)) throw new Error(`There is no role ${name}.`);
     if (name !== undefined) return place.append(crumbs("roles", "Roles", name || "New role"), roleForm(name, name ? all.get(name) : { match: { "": "" }, rules: [{}] }));
-    place.append(h("div.bar.middle", {}, h("span.grow", {}, "A role holds the access rules for all devices of one kind. From the top, the first rule that matches decides."), createLink("roles/", "Create role")), card("", table([
+    place.append(h("div.bar.middle", {}, h("span.grow", {}, "A role holds the access rules for all devices of one kind. From the top, the first rule that matches decides."), createLink("roles/", "Create role")), card("", longTable([
         ["Role", ([key]) => h("a", { href: `#/roles/${encodeURIComponent(key)}` }, key)],
         ["Conditions", ([, { match }]) => lines(isObject(match) ? Object.entries(match).map(([key, value]) => `${key} = ${typeof value === "object" ? JSON.stringify(value) : value}`) : [JSON.stringify(match)])],
         ["Rules", ([, { rules }]) => Array.isArray(rules) ? rules.map((rule, i) => [lines([`${ruleText(rule)} ${limitsOf(rule)}`.trim()]), shadowMark(shadowOf(rules, i))]) : lines([rules])],
         ["Order", ([key]) => [`${keys.indexOf(key) + 1} `, moves(key)]],
         ["", ([key]) => lockWithin(`authorization.roles.${key}`) ? pill("in the file") : destroyButton(place, "Delete", `Delete the role ${key}?`, "DELETE", rolePath(key))],
-    ], [...all], "There are no roles.")));
+    ], [...all], "There are no roles.", { path: "roles", query, label: "Name, condition or topic", textOf: (role) => JSON.stringify(role) })));
     return undefined;
 }
 

@@ -22,6 +22,14 @@ async function show(place) {
         field("Disconnects per second", h("input", { name: "rate", type: "number", min: 1, value: 500, required: true })),
         field("Redirect to (optional)", h("input", { name: "redirect", placeholder: "host:1883", ...ADDRESSES })), h("button.main", {}, "Start drain"));
 
+    // The choice stays, also if its node has stopped: Start drain must not turn to another node unseen.
+    function offer(nodes) {
+        const select = form.elements.node;
+        const names = nodes.filter((n) => n.node_status === "running" || n.node === select.value).map((n) => n.node);
+
+        if (names.join() !== [...select.options].map((option) => option.value).join()) select.replaceChildren(...choice("node", names, select.value).options);
+    }
+
     submit(place, form, async ({ node, wait, rate, redirect }) => await isConfirmed(`Disconnect all clients of ${node}?`, "POST", path(node, "start"), {}) &&
         api("POST", path(node, "start"), { wait_health_check: Number(wait), conn_evict_rate: Number(rate), redirect_to: redirect }));
     place.append(h("p", {}, "A draining node reports itself unavailable, refuses new clients and disconnects its own. A single node needs an address to redirect them to."), form, list);
@@ -29,6 +37,7 @@ async function show(place) {
         const [nodes, { evacuations }] = await Promise.all([get("/nodes"), get("/load_rebalance/global_status")]);
         const drain = (n) => evacuations.find((e) => e.node === n.node);
 
+        offer(nodes);
         update(list, table([
             ["Node", (n) => n.node], ["Status", (n) => statusPill(n, drain(n))],
             ["Step", (n) => drain(n)?.state?.replaceAll("_", " ")], ["Connected", (n) => number(n.live_connections), "number"],

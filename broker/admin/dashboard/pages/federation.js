@@ -1,12 +1,12 @@
 // federation.js - the state and the queues of sites and links, for the overview and the page Sites.
-import { get } from "../api.js";
+import { get, getOr } from "../api.js";
 import { card, duration, facts, h, number, pill, table, when } from "../dom.js";
 import { peerRate, perSecond } from "../rates.js";
+import { reasonOf, statePill, withVerdicts } from "../verdicts.js";
 
 const BACKLOG_WARNING_MS = 300000;
 const CERTIFICATE_WARNING_MS = 30 * 86400000;
 const DISK_WARNING = 0.1;
-const STATE_KINDS = { connected: "good", unknown: "warn", disconnected: "bad" };
 const DIRECTIONS = { up: "Up: from the site", down: "Down: to the site" };
 const NOUNS = { sites: "Site", links: "Link" };
 const REASONS = {
@@ -21,7 +21,7 @@ export function size(bytes) {
 }
 
 export const pageOf = (kind, peer) => `sites/${kind}/${encodeURIComponent(peer.name)}`;
-const state = (peer) => isInService(peer) ? pill(peer.state, STATE_KINDS[peer.state]) : pill(peer.status, peer.status === "suspended" ? "warn" : "soft");
+const state = (peer) => statePill(peer.verdict);
 const lastSeen = (peer) => peer.last_seen_ms ? `${duration(peer.last_seen_age_ms)} ago` : "never";
 const oldest = (queue) => queue.backlog_messages && !queue.backlog_unknown ? duration(queue.oldest_age_ms) : undefined;
 const backlog = (queue) => queue.backlog_unknown ? "unknown" : queue.backlog_messages ? `${number(queue.backlog_messages)} (${size(queue.backlog_bytes)})` : "0";
@@ -45,11 +45,21 @@ function problemsOf(kind, peer) {
     ].filter(Boolean);
 }
 
-async function allPeers() {
-    const [sites, links] = await Promise.all([get("/federation/sites"), get("/federation/links")]);
+export async function allPeers() {
+    const [sites, links] = await Promise.all([getOr([], "/federation/sites"), getOr([], "/federation/links")]);
 
     return Object.entries({ sites, links }).filter(([, peers]) => peers.length);
 }
+
+// The ages of the oldest message of each queue, and whether a queue at the other end of a broken link may hold older ones.
+export function peerBacklogs(kinds) {
+    const queues = kinds.flatMap(([, peers]) => peers.filter(isInService)).flatMap((peer) => [peer.up, peer.down]);
+
+    return { ages: queues.filter(oldest).map((queue) => queue.oldest_age_ms), isUnknown: queues.some((queue) => queue.backlog_unknown) };
+}
+
+// All sites or links, or the one of this name, each with its `verdict`.
+export const readPeers = (kind, name) => withVerdicts(kind.slice(0, -1), name ? get(`/federation/${kind}/${encodeURIComponent(name)}`).then((peer) => [peer]) : get(`/federation/${kind}`));
 
 export const isDirect = (row) => row.site === "$direct";
 
@@ -64,8 +74,8 @@ async function completeUntil(sites) {
 }
 
 // The overview's tiles, as [title, page, result]. There are none without federation.
-export async function federationHealth() {
-    return Promise.all((await allPeers()).map(async ([kind, all]) => {
+export async function federationHealth(kinds) {
+    return Promise.all((await kinds).map(async ([kind, all]) => {
         const peers = all.filter(isInService);
         const connected = peers.filter((peer) => peer.state === "connected").length;
         const suspended = all.filter((peer) => peer.status === "suspended").length;
@@ -125,6 +135,7 @@ export function peerSummary(kind, peer, more = [], actions = "") {
     return [problems.length > 0 && card("Needs attention", problems.map((text) => h("div", {}, text))),
         card("", facts([
             ["State", state(peer)],
+            ["Cause", peer.state === "connected" ? reasonOf(peer.verdict) : null],
             ["Since", when(peer.since_ms)],
             ["Last seen", lastSeen(peer)],
             ["Last error", peer.reason || null],

@@ -1,8 +1,9 @@
 // files.js - file transfer: unfinished uploads, files that wait for their export, and exported files.
-import { api, download, get } from "../api.js";
-import { act, again, breakable, button, card, h, number, pill, table, when } from "../dom.js";
+import { api, download, get, getOr, has } from "../api.js";
+import { act, again, breakable, button, card, h, number, pill, poll, table, update, when } from "../dom.js";
 import { rootForm } from "./settings.js";
 
+const EVERY_MS = 3000;
 const PAGE_ROWS = 50;
 const ALARMS = ["file_export_failing", "file_transfer_full", "file_copies_missing"];
 
@@ -28,26 +29,28 @@ async function lists(place, query) {
     const list = (path, name, more) => get(path, { limit: PAGE_ROWS, ...more, ...(query[name] ? { following: query[name] } : {}) });
     const [uploads, waiting, exported, alarms] = await Promise.all([list("/file_transfer/uploads", "uploads"),
         list("/file_transfer/files", "waiting", { status: "waiting" }), list("/file_transfer/files", "exported", { status: "exported" }),
-        get("/alarms", { limit: 1000 }).catch(() => ({ data: [] }))]);
+        getOr({ data: [] }, "/alarms", { limit: 1000 })]);
 
-    place.append(...alarms.data.filter((a) => ALARMS.includes(a.name)).map((a) => h("p", {}, pill(a.name, "bad"), " ", a.message)),
+    return [alarms.data.filter((a) => ALARMS.includes(a.name)).map((a) => h("p", {}, pill(a.name, "bad"), " ", a.message)),
         section("Waiting for their export", "waiting", waiting,
             [...identity, bytes, ["Finished", (f) => when(f.timestamp)], ["", (f) => [downloadButton(place, f), " ", discard(place, f)]]], "No file waits."),
         section("Unfinished uploads", "uploads", uploads, [...identity, declaredSize, ["Expires", (f) => when(f.expires_at)], ["", (f) => discard(place, f)]], "No upload is unfinished."),
         section("Exported", "exported", exported,
             [...identity, bytes, ["Finished", (f) => when(f.timestamp)], ["Exported to", (f) => h("div.details.place", {}, breakable(target(f)))], ["", (f) => (f.exporter === "local" ? downloadButton(place, f) : "")]],
-            "No file has been exported."));
+            "No file has been exported.")];
 }
 
 async function show(place, _, query) {
     const { enable } = await get("/file_transfer");
+    const content = h("div");
 
     place.append(h("p", {}, "Clients send files in segments to ", h("code", {}, "$file/"), ". The broker verifies each file, and exports it to a folder, to Blob Storage or over a federation link."));
-    if (enable) await lists(place, query);
+    if (enable) place.append(content);
     else place.append(card("", h("p", {}, "File transfer is off. ", button(place, "Turn on", () => api("PUT", "/configs?mode=merge", "file_transfer.enable = true", "text/plain")))));
-    place.append(card("Settings", await rootForm("file_transfer", [], async () => {
+    if (has("GET /configs/{root}")) place.append(card("Settings", await rootForm("file_transfer", [], async () => {
         if ((await get("/file_transfer")).enable !== enable) again();
     })));
+    return enable ? poll(place, EVERY_MS, async () => update(content, await lists(place, query))) : undefined;
 }
 
 export default [{ path: "files", title: "File transfer", needs: "GET /file_transfer/files", show }];

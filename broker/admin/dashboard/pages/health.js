@@ -1,16 +1,16 @@
 // health.js - the part of the overview that answers "is anything wrong?".
-import { get } from "../api.js";
+import { get, getOr, has } from "../api.js";
+import { inControlWords } from "../controls.js";
 import { duration, h, number, poll, update } from "../dom.js";
+import { isTroubled, readVerdicts, reasonOf } from "../verdicts.js";
 import { attention, causeOfAlarm, failureCounts, isCritical, mergeAlarms } from "./attention.js";
 import { drainingNodes } from "./drain.js";
-import { federationHealth } from "./federation.js";
-import { actionsWithMetrics, at, idOf } from "./integration.js";
+import { allPeers, federationHealth, peerBacklogs } from "./federation.js";
+import { at, idOf } from "./integration.js";
 
 const EVERY_MS = 3000;
 const BACKLOG_WARNING_MS = 60000;
 const OFFLINE_WARNING_MS = 3600000;
-const REFUSED_LATELY_MS = 300000;
-const REFUSED_OFTEN = 10;
 
 // Each check returns { text, kind, problems }; a problem is [text, page, cause, since, alarm]. attention.js names the causes.
 const verdict = (text, problems, kind = "bad") => ({ text, problems, kind: problems.length ? kind : "good" });
@@ -35,6 +35,12 @@ async function quorum() {
     return held ? verdict("held", []) : verdict("lost", [[`${count} Raft groups have no leader. Durable messages wait.`, "nodes", "quorum"]]);
 }
 
+async function actionsWithMetrics(verdicts) {
+    const [all, { of }] = await Promise.all([getOr([], "/actions"), verdicts]);
+
+    return all.map((action) => ({ ...action, metrics: of("action", idOf(action)).metrics, backlogMs: of("action", idOf(action)).backlog_age_ms ?? 0 }));
+}
+
 // For an action that is not connected, the cause is its connector.
 async function targetCauses(actions) {
     const down = (await actions.catch(() => [])).filter((action) => !action.enable || action.status !== "connected");
@@ -47,7 +53,7 @@ async function alarms(active, actions) {
     const [{ data: ofNodes, meta }, targetOf] = await Promise.all([active, targetCauses(actions)]);
     const data = mergeAlarms(ofNodes);
     const problems = data.map((alarm) =>
-        [`${alarm.message} (${alarm.name} on ${alarm.node})`, "alarms", causeOfAlarm(alarm, targetOf), new Date(alarm.activate_at).getTime(), alarm]);
+        [`${inControlWords(alarm.message)} (${alarm.name} on ${alarm.node})`, "alarms", causeOfAlarm(alarm, targetOf), new Date(alarm.activate_at).getTime(), alarm]);
 
     return verdict(data.length ? `${number(meta.hasnext ? meta.count : data.length)} active` : "none", problems, data.some(isCritical) ? "bad" : "warn");
 }
@@ -80,13 +86,15 @@ async function storedBacklogs() {
 
 const isLate = (row) => row.age_s * 1000 > (row.connected === false ? OFFLINE_WARNING_MS : BACKLOG_WARNING_MS);
 
-async function backlog(actions) {
-    const [all, targetOf, stored] = await Promise.all([actions, targetCauses(actions), storedBacklogs()]);
+async function backlog(actions, peers) {
+    const [all, targetOf, stored, links] = await Promise.all([actions, targetCauses(actions), storedBacklogs(), peers.then(peerBacklogs)]);
     const page = (action) => `connectors${at("actions", idOf(action))}`;
     const waiting = all.filter((action) => action.metrics.queuing > 0).sort((a, b) => b.backlogMs - a.backlogMs);
     const stuck = waiting.filter((action) => action.status !== "connected" || (action.backlogMs > BACKLOG_WARNING_MS && !aggregates(action)));
+    const ages = [...waiting.slice(0, 1).map((action) => action.backlogMs), ...stored.slice(0, 1).map((row) => row.age_s * 1000), ...links.ages];
+    const known = ages.length > 0 && duration(Math.max(...ages));
 
-    return verdict(waiting.length || stored.length ? duration(Math.max(waiting[0]?.backlogMs ?? 0, (stored[0]?.age_s ?? 0) * 1000)) : "none", [
+    return verdict(links.isUnknown ? (known ? `at least ${known}` : "unknown") : known || "none", [
         ...stored.filter(isLate).slice(0, 5).map((row) => [`Messages of ${row.filter} wait for ${row.clientid ?? "a subscriber"}: ${number(row.messages)}, the oldest for ${duration(row.age_s * 1000)}.`,
             row.clientid ? `clients/${encodeURIComponent(row.clientid)}` : "subscriptions", "stored"]),
         ...stuck.map((a) => [`Backlog of ${idOf(a)}: ${number(a.metrics.queuing)} queued, the oldest for ${duration(a.backlogMs)}.`, page(a), targetOf(idOf(a)) ?? `backlog/${idOf(a)}`]),
@@ -94,13 +102,19 @@ async function backlog(actions) {
     ], "warn");
 }
 
-// Clients that are refused again and again. Scanners and health checks, which have no name, do not count.
-// Rules, actions, streams and queues have alarms of their own.
-async function refused() {
-    const { data } = await get("/refusals", { limit: 100 });
+// What no alarm and no other check reports: stopped listeners, rules that lack a table or schema, and clients that are refused.
+async function otherFindings(verdicts) {
+    const { all } = await verdicts;
 
-    return data.filter((r) => r.clientid && !r.clientid.startsWith("$") && !["retain", "rule", "action"].includes(r.stage) && r.count >= REFUSED_OFTEN && Date.now() - new Date(r.time) < REFUSED_LATELY_MS).slice(0, 3).map((r) =>
-        [`${r.clientid}: ${r.event.replaceAll("_", " ")} ${number(r.count)} times (${r.reason}).`, `missing-data?${new URLSearchParams({ clientid: r.clientid })}`, "refused", new Date(r.first_time).getTime()]);
+    return [...all("rule").filter((r) => isTroubled(r) && !r.cause).map((r) => [`The rule ${r.name} is ${r.state}: ${reasonOf(r)}.`, `rules/${encodeURIComponent(r.name)}`, `rule/${r.name}`]),
+        ...all("client").map((c) => [`${c.name}: ${c.reason}.`, `missing-data?${new URLSearchParams({ clientid: c.name })}`, "refused", new Date(c.since).getTime()])];
+}
+
+async function listeners(verdicts) {
+    const used = (await verdicts).all("listener").filter((l) => l.health !== "off");
+    const down = used.filter((l) => l.health === "bad");
+
+    return verdict(`${used.length - down.length} of ${used.length} running`, down.map((l) => [`The listener ${l.name} is ${l.state}${l.node ? ` on ${l.node}` : ""}.`, "listeners", "listeners"]));
 }
 
 // Puts the tiles before the element `picture` and the findings after it, so that a new finding does not move the picture.
@@ -113,13 +127,16 @@ export function showHealth(place, picture) {
     picture.after(entries);
     return poll(place, EVERY_MS, async () => {
         const active = get("/alarms", { activated: true, limit: 1000 });
-        const actions = actionsWithMetrics();
-        const refusals = refused().catch(() => []);
-        const checks = [["Nodes", "nodes", nodes()], ["Quorum", "nodes", quorum()], ["Oldest backlog", "connectors", backlog(actions)], ["Alarms", "alarms", alarms(active, actions)],
-            ["Connectors", "connectors", connectors(actions)], ["Certificates", "alarms", certificates(active)]];
+        const [verdicts, peers] = [readVerdicts("rule", "action", "listener", "client"), allPeers()];
+        const actions = actionsWithMetrics(verdicts);
+        const others = otherFindings(verdicts).catch(() => []);
+        // title, page, the check, the route without which the user gets no such tile
+        const checks = [["Nodes", "nodes", nodes, "/nodes"], ["Quorum", "nodes", quorum, "/cluster/quorum"], ["Listeners", "listeners", () => listeners(verdicts), "/listeners"],
+            ["Oldest backlog", "connectors", () => backlog(actions, peers), "/monitor/backlogs"], ["Alarms", "alarms", () => alarms(active, actions), "/alarms"],
+            ["Connectors", "connectors", () => connectors(actions), "/connectors"], ["Certificates", "alarms", () => certificates(active), "/alarms"]].filter((check) => has(`GET ${check[3]}`));
         const unknown = (title, page) => (error) => verdict("unknown", [[`${title}: ${error.message}`, page]], "warn");
-        const federation = federationHealth().catch((error) => [["Sites", "sites", unknown("Sites", "sites")(error)]]);
-        const results = await Promise.all(checks.map(([title, page, check]) => check.catch(unknown(title, page))));
+        const federation = federationHealth(peers).catch((error) => [["Sites", "sites", unknown("Sites", "sites")(error)]]);
+        const results = await Promise.all(checks.map(([title, page, check]) => check().catch(unknown(title, page))));
 
         await active.catch((error) => { if (error.code === "NO_ANSWER") throw error; });    // one message says so, not each check
         for (const [title, page, result] of await federation) {
@@ -127,7 +144,7 @@ export function showHealth(place, picture) {
             results.push(result);
         }
         // An alarm does not head the entry of a cause that a page shows better.
-        const findings = [...results.flatMap((result) => result.problems), ...await refusals].map(([text, page, cause = text, since, alarm]) => ({ text, page, cause, since, alarm }))
+        const findings = [...results.flatMap((result) => result.problems), ...await others].map(([text, page, cause = text, since, alarm]) => ({ text, page, cause, since, alarm }))
             .sort((a, b) => (a.page === "alarms") - (b.page === "alarms") || b.page.includes("/connectors/") - a.page.includes("/connectors/"));
 
         update(tiles, h("div.tiles", {}, checks.map(([title, page], i) => h(`a.tile.${results[i].kind}`, { href: `#/${page}` }, h("div.name", {}, title), h("div.status", {}, results[i].text), results[i].note && h("small", {}, results[i].note)))));

@@ -1,18 +1,19 @@
-// integration.js - connectors, actions and sources: their lists, forms, counters and dead letters.
+// integration.js - connectors, actions and sources: their lists, forms and counters.
 import { essentialsOf } from "../alternatives.js";
-import { api, get, mayChange } from "../api.js";
+import { api, get, getOr, mayChange } from "../api.js";
 import { DISABLED_ACTION } from "../changes.js";
-import { act, button, card, createLink, crumbs, duration, facts, field, goTo, h, number, pill, poll, searchForm, table, update, when } from "../dom.js";
+import { act, button, card, createLink, crumbs, duration, facts, goTo, h, number, poll, table, update } from "../dom.js";
 import { labelOf } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas, withFields, without } from "../form.js";
 import { placeOfConnector } from "../manual.js";
 import { lockOf, lockWithin } from "../locks.js";
-import { pages } from "./clients.js";
+import { longTable } from "../lists.js";
+import { readVerdicts, reasonOf, statePill, withVerdicts } from "../verdicts.js";
+import { deadLetters, showDeadLetters } from "./dead-letters.js";
 
 export const idOf = (part) => `${part.type}:${part.name}`;
 export const at = (kind, id) => `/${kind}/${encodeURIComponent(id)}`;
 export const partLink = (kind, part) => h("a", { href: `#/connectors${at(kind, idOf(part))}` }, idOf(part));
-export const state = (p) => !p.enable ? pill("disabled") : pill(p.status, p.status === "connected" ? "good" : p.status === "disconnected" ? "bad" : "warn");
 
 const SINGULAR = { connectors: "connector", actions: "action", sources: "source" };
 const NOT_SETTINGS = ["type", "name", "status", "status_reason", "error", "node_status", "actions", "sources", "rules", "metrics", "node_metrics", "created_at", "last_modified_at"];
@@ -20,24 +21,11 @@ const NOT_SETTINGS = ["type", "name", "status", "status_reason", "error", "node_
 const IOT_HUB_FIRST = ["name", "connection_string", "tier"];
 const COMMON_TYPES = ["http", "mqtt", "kafka_producer", "pgsql", "mysql", "influxdb", "azure_event_hub_producer", "azure_iot_hub", "azure_data_lake"];
 const EVERY_MS = 2000;
-const DEAD_LETTERS_SHOWN = 100;
 const DRAIN_POLL_MS = 1000;
-const ACTIONS_PER_PAGE = 50;    // each action's counters take one request
 const USERS_SHOWN = 10;    // of a connector
 
-// The actions, each with `metrics` and `backlogMs`, the age of its oldest queued record on any node.
-function withMetrics(actions) {
-    return Promise.all(actions.map(async (action) => {
-        const { metrics = {}, node_metrics: nodes = [] } = await get(`${at("actions", idOf(action))}/metrics`).catch((error) => {
-            if (error.status !== 404) throw error;
-            return {};    // an action that never ran has no queue
-        });
-
-        return { ...action, metrics, backlogMs: Math.max(0, ...nodes.map((node) => node.backlog_age_ms ?? 0)) };
-    }));
-}
-
-export const actionsWithMetrics = async () => withMetrics(await get("/actions"));
+// The connectors, actions or sources, each with its `verdict`.
+export const readParts = (kind) => withVerdicts(SINGULAR[kind], getOr([], `/${kind}`), idOf);
 
 // A connector has no queue and sends no records, so the other options do nothing there.
 function withoutQueueOptions(schema) {
@@ -85,25 +73,6 @@ async function create(place, kind) {
             kind === "connectors" ? "" : undefined));
 }
 
-// `id` is that of an action, or "rule:NAME".
-export async function deadLetters(place, id) {
-    const path = `${at("actions", id)}/failed`;
-    const { data } = await get(path, { limit: DEAD_LETTERS_SHOWN });
-    const isRule = id.startsWith("rule:");
-    const one = (letter) => `?${new URLSearchParams({ node: letter.node, id: letter.id })}`;
-
-    return card("Dead letters", data.length > 0 && h("div.bar", {}, button(place, "Retry all", () => api("POST", `${path}/retry`)),
-        button(place, "Purge all", () => api("DELETE", path), { kind: "danger", sure: `Delete all dead letters of this ${isRule ? "rule" : "action"}?` })),
-    data.length > 0 && h("p", {}, h("small", {}, isRule ? "Save the corrected rule first. Retry runs only this rule, and a message for which it fails again returns here."
-        : "Retry queues a record anew. If it is refused again, it returns here, and its attempts count from that retry.")),
-    table([
-        ["Last attempt", (l) => when(l.last_at)], ["Attempts", (l) => number(l.attempts), "number"], ["Reason", (l) => l.reason],
-        ["Record", (l) => h("details", {}, h("summary", {}, "Show"), h("pre", {}, JSON.stringify(l.record, null, 2)))],
-        ["", (l) => [button(place, "Retry", () => api("POST", `${path}/retry${one(l)}`)), " ",
-            button(place, "Purge", () => api("DELETE", path + one(l)), { kind: "danger", sure: "Delete this dead letter?" })]],
-    ], data, "There are no dead letters now. A record that is retried and refused again returns here."), data.length >= DEAD_LETTERS_SHOWN && h("p", {}, `Only the oldest ${DEAD_LETTERS_SHOWN} of each node are shown.`));
-}
-
 async function actionCounters(place, id) {
     const { metrics, node_metrics: nodes } = await get(`${at("actions", id)}/metrics`);
     const oldestMs = Math.max(0, ...nodes.map((node) => node.backlog_age_ms ?? 0));
@@ -111,7 +80,7 @@ async function actionCounters(place, id) {
     return [card("Records", facts([["Queued", number(metrics.queuing)], ["Oldest queued", metrics.queuing ? duration(oldestMs) : undefined], ["Sent", number(metrics.success)],
         ["Dead letters", number(metrics.failed_records)], ["Dropped", number(metrics.dropped)]]),
     h("details", {}, h("summary", {}, "All counters"), facts(Object.entries(metrics).map(([key, value]) => [labelOf(key.replaceAll(".", ": ")), number(value)])))),
-    await deadLetters(place, id)];
+    await deadLetters(place, id, metrics.failed_records)];
 }
 
 const backlogText = (figures) => `${number(figures.queuing)} queued records and ${number(figures.failed_records)} dead letters`;
@@ -206,13 +175,14 @@ function orphanedQueues(place, queues, actions) {
 
 async function stateOf(place, kind, id, it) {
     const [path, key] = [at(kind, id), `${kind}.${it.type}.${it.name}`];
+    const verdict = (await readVerdicts(SINGULAR[kind])).of(SINGULAR[kind], id);
 
-    return [h("div.bar.middle", {}, state(it), h("span.grow", {}, it.status_reason),
+    return [h("div.bar.middle", {}, statePill(verdict), h("span.grow", {}, reasonOf(verdict)),
         button(place, "Reconnect", () => api("POST", `${path}/start`)),
         !lockOf(`${key}.enable`) && button(place, it.enable ? "Disable" : "Enable", () => api("PUT", `${path}/enable/${!it.enable}`),
             { sure: it.enable && `Disable ${id}? ${kind === "actions" ? DISABLED_ACTION : "No data passes through it until it is enabled."}` }),
         !lockWithin(key) && deleteButton(place, kind, it)),
-    it.node_status?.length > 1 && card("Nodes", table([["Node", (n) => n.node], ["Status", (n) => state({ ...n, enable: it.enable })], ["Reason", (n) => n.status_reason]], it.node_status, "")),
+    it.node_status?.length > 1 && card("Nodes", table([["Node", (n) => n.node], ["Connection", (n) => n.status], ["Reason", (n) => n.status_reason]], it.node_status, "")),
     kind === "actions" && await actionCounters(place, id).catch((error) => { if (error.status !== 404) throw error; })];
 }
 
@@ -230,35 +200,21 @@ function usersOf(connector) {
     return names.slice(0, USERS_SHOWN).join(", ") + (names.length > USERS_SHOWN ? ` and ${number(names.length - USERS_SHOWN)} more` : "");
 }
 
-// The actions that the query's search and page select, and the `meta` of pages().
-function actionPage(actions, { search = "", page: asked }) {
-    const found = actions.filter((a) => `${idOf(a)} ${a.enable ? a.status : "disabled"}`.toLowerCase().includes(search.toLowerCase()));
-    const last = Math.ceil(found.length / ACTIONS_PER_PAGE);
-    const page = Math.max(1, Math.min(Math.trunc(asked) || 1, last));
-
-    return { shown: found.slice((page - 1) * ACTIONS_PER_PAGE, page * ACTIONS_PER_PAGE), meta: { page, count: found.length, hasnext: page < last } };
-}
-
-async function show(place, [kind, id], query) {
+async function show(place, [kind, id, part], query) {
+    if (part === "dead-letters") return showDeadLetters(place, id, query);
     if (Object.hasOwn(SINGULAR, kind)) return id ? edit(place, kind, id) : create(place, kind);
-    const [connectors, actions, sources, orphans] = await Promise.all(["/connectors", "/actions", "/sources", "/orphaned_queues"].map((path) => get(path)));
-    const { shown, meta } = actionPage(actions, query);
-    const isPaged = shown.length < actions.length;
+    const [connectors, actions, sources, orphans] = await Promise.all([...Object.keys(SINGULAR).map(readParts), get("/orphaned_queues")]);
     const list = (which, ...content) => h("section.card", {},
         h("div.bar.middle", {}, h("h2.grow", {}, labelOf(which)), createLink(`connectors/${which}/`, `Create ${SINGULAR[which]}`)), content);
-    const partTable = (which, columns, rows, nothing = `There are no ${which}.`) => table([["Name", (p) => partLink(which, p)], ["Status", state], ...columns, ["Reason", (p) => p.status_reason]], rows, nothing);
-    const figure = (name) => [(a) => number(a.metrics?.[name]), "number"];
-    const actionTable = (rows) => partTable("actions", [["Queued", ...figure("queuing")], ["Sent", ...figure("success")], ["Dead letters", ...figure("failed_records")], ["Dropped", ...figure("dropped")]],
-        rows, isPaged ? "No actions found." : undefined);
-    const actionRows = h("div", {}, actionTable(shown));
+    const columns = (which, ...own) => [["Name", (p) => partLink(which, p)], ["Status", (p) => statePill(p.verdict)], ...own, ["Reason", (p) => reasonOf(p.verdict)]];
+    const figure = (title, name) => [title, (a) => number(a.verdict.metrics[name]), "number"];
 
     place.append(h("div.bar.middle", {}, h("span.grow", {}, "A connector reaches a server. Rules send to it through actions and receive from it through sources.")),
     orphanedQueues(place, orphans.data, actions),
-    list("connectors", partTable("connectors", [["Used by", usersOf]], connectors)),
-    list("actions", (isPaged || Boolean(query.search)) && searchForm("connectors", field("Name or status", h("input", { name: "search", value: query.search }))),
-        actionRows, isPaged && pages("connectors", query, meta)),
-    list("sources", partTable("sources", [["Connector", (s) => s.connector]], sources)));
-    update(actionRows, actionTable(await withMetrics(shown)));
+    list("connectors", table(columns("connectors", ["Used by", usersOf]), connectors, "There are no connectors.")),
+    list("actions", longTable(columns("actions", figure("Queued", "queuing"), figure("Sent", "success"), figure("Dead letters", "failed_records"), figure("Dropped", "dropped")),
+        actions, "There are no actions.", { path: "connectors", query, label: "Name or status", textOf: (a) => `${idOf(a)} ${a.verdict.state}` })),
+    list("sources", table(columns("sources", ["Connector", (s) => s.connector]), sources, "There are no sources.")));
     return undefined;
 }
 

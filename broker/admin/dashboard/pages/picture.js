@@ -1,17 +1,17 @@
 // picture.js - the overview's live picture: devices → sites → this broker → rules → targets, and each part's history on a click.
-import { get, has } from "../api.js";
+import { get, getOr } from "../api.js";
 import { chart } from "../chart.js";
 import { duration, h, number, poll, problem, update } from "../dom.js";
 import { actionRate, brokerRate, growthOf, peerRate, perSecond, ruleRate } from "../rates.js";
+import { colourOf, readVerdicts } from "../verdicts.js";
 import { isInService, isManaged, pageOf } from "./federation.js";
-import { actionsWithMetrics, at, idOf } from "./integration.js";
-import { flowRow } from "./rules.js";
+import { at, idOf } from "./integration.js";
+import { RULES_MAX, flowRow } from "./rules.js";
 
 const EVERY_MS = 2000;
 const HISTORY_MS = 900000;
 const HISTORY_EVERY_MS = 10000;    // as often as the broker takes a sample
 const SHOWN = 6;    // parts in a column; the troubled ones come first
-const RULES_ASKED = 30;    // each rule's counters take one request
 const URGENCY = { bad: 0, warn: 1, good: 2, soft: 3 };
 
 const SVG = "http://www.w3.org/2000/svg";
@@ -22,15 +22,17 @@ const siteHistory = (name) => async () => (await get(`/federation/sites/${encode
 const brokerHistory = (counter) => async () => (await get("/monitor", { latest: HISTORY_MS / 1000 }))
     .flatMap((s, i, all) => i > 0 ? [[s.time_stamp, s[counter] * 1000 / Math.max(1, s.time_stamp - all[i - 1].time_stamp), 0]] : []);
 
-// A part is { key, name, type, kind, state, rate, counts, backlog, age, page, history, to, flow }. Its rate and backlog are those of the edge that
+const judged = (verdict) => ({ kind: colourOf(verdict), state: verdict.state });
+
+// A part is { key, name, type, kind, state, rate, sentRate, counts, backlog, age, page, history, to, flow }. Its rate and backlog are those of the edge that
 // leads on from it, or to a target. `to` has the keys of a rule's targets, and `flow` makes its details.
-function peerPart(kind, peer) {
+function peerPart(kind, peer, verdicts) {
     const isUp = peer.state === "connected";
-    const part = { key: `${kind}/${peer.name}`, name: peer.name, page: pageOf(kind, peer), history: kind === "sites" ? siteHistory(peer.name) : partHistory(kind, peer.name) };
+    const part = { key: `${kind}/${peer.name}`, name: peer.name, ...judged(verdicts.of(kind.slice(0, -1), peer.name)), page: pageOf(kind, peer), history: kind === "sites" ? siteHistory(peer.name) : partHistory(kind, peer.name) };
 
     // Only the site knows what waits there during an outage.
-    if (!isUp && kind === "sites") return { ...part, kind: "bad", state: `${peer.state}, backlog unknown`, rate: 0, backlog: NaN };
-    return { ...part, kind: isUp ? "good" : "bad", state: isUp && peer.up.backlog_messages > Math.max(1, peer.up.rate) ? "draining" : peer.state,
+    if (!isUp && kind === "sites") return { ...part, state: `${part.state}, backlog unknown`, rate: 0, backlog: NaN };
+    return { ...part, state: isUp && peer.up.backlog_messages > Math.max(1, peer.up.rate) ? `${part.state}, draining` : part.state,
         rate: peerRate(kind, peer, "up"), backlog: peer.up.backlog_messages, age: peer.up.oldest_age_ms };
 }
 
@@ -52,19 +54,19 @@ async function packetRate(name, peers) {
 }
 
 async function devices(now, peers) {
-    const listed = has("GET /devices") ? await get("/devices") : [];
+    const listed = await getOr([], "/devices");
     const hasOnlyClients = listed.length + peers.sites.length === 0;
     const rate = hasOnlyClients ? brokerRate(now, "received") : await packetRate("received", peers);
     const clients = Math.max(0, now.live_connections - peers.sites.filter((site) => site.state === "connected").length);
 
     return [...atSites(peers.sites), { key: "clients", name: "MQTT clients", kind: clients ? "good" : "soft", state: `${number(clients)} connected`, rate, page: "clients",
         history: hasOnlyClients ? brokerHistory("received") : partHistory("packets", "received") },
-        ...listed.map((d) => ({ key: `device/${d.name}`, name: d.name, kind: { online: "good", unknown: "warn" }[d.state] ?? "bad", state: d.state,
+        ...listed.map((d) => ({ key: `device/${d.name}`, name: d.name, ...judged(peers.verdicts.of("device", d.name)),
             rate: d.state === "unknown" ? undefined : growthOf(`device/${d.node}/${d.name}`, d.readings), counts: "readings", page: `devices/${encodeURIComponent(d.name)}`, history: partHistory("devices", d.name) }))];
 }
 
 async function broker(now) {
-    const nodes = await get("/nodes");
+    const nodes = await getOr([], "/nodes");
     const running = nodes.filter((node) => node.node_status === "running").length;
 
     return [{ key: "broker", name: nodes.length > 1 ? "Cluster" : "This broker", kind: running < nodes.length ? "bad" : "good",
@@ -74,39 +76,42 @@ async function broker(now) {
 // A rule that republishes feeds the broker's subscribers. Other built-in actions have no target.
 const targetKeys = (rule) => rule.actions.flatMap((named) => typeof named === "string" ? [`action/${named}`] : named.function === "republish" ? ["subscribers"] : []);
 
-async function rules(_, { links, actions, selectedKey }) {
-    const { data, meta } = await get("/rules", { limit: 1000 });
+async function rules(_, { links, actions, verdicts }) {
+    const { data, meta } = await getOr({ data: [], meta: {} }, "/rules", { limit: RULES_MAX });
     const direct = { key: "direct", name: "No rule", kind: "soft", state: "as published", page: "subscriptions", to: [...links.map((link) => `links/${link.name}`), "subscribers"] };
 
-    return [...await Promise.all(data.map(async (rule, i) => {
-        const isAsked = i < RULES_ASKED || selectedKey === `rule/${rule.id}`;
-        const { metrics, node_metrics: nodes } = isAsked ? await get(`${at("rules", rule.id)}/metrics`) : { metrics: {}, node_metrics: [] };
-        const fails = nodes.some((node) => node.failures?.some((failure) => Date.now() - failure.last_at < 60000));
+    return [...data.map((rule) => {
+        const verdict = verdicts.of("rule", rule.id);
 
-        return { key: `rule/${rule.id}`, name: rule.id, kind: !rule.enable || !isAsked ? "soft" : fails ? "warn" : "good",
-            state: !rule.enable ? "disabled" : !isAsked ? "enabled" : fails ? "failing" : "running",
-            rate: ruleRate(rule.id, metrics), page: `rules/${encodeURIComponent(rule.id)}`, history: partHistory("rules", rule.id),
-            to: targetKeys(rule), flow: () => flowRow({ ...rule, metrics }, actions) };
-    })), ...meta.hasnext ? [{ key: "more-rules", name: "Further rules", kind: "soft", state: "not shown here", page: "rules" }] : [], direct];
+        return { key: `rule/${rule.id}`, name: rule.id, ...judged(verdict), rate: ruleRate(rule.id, verdict.metrics), page: `rules/${encodeURIComponent(rule.id)}`,
+            history: partHistory("rules", rule.id), to: targetKeys(rule), flow: () => flowRow({ ...rule, verdict }, actions) };
+    }), ...meta.hasnext ? [{ key: "more-rules", name: "Further rules", kind: "soft", state: "not shown here", page: "rules" }] : [], direct];
+}
+
+// An action's own rate counts what it takes into its queue, also while its target is down.
+function withSentRate(action, verdict) {
+    const rate = growthOf(`sent/${idOf(action)}`, verdict.metrics.success ?? 0);
+
+    return { ...action, verdict, sentRate: verdict.state === "disconnected" && !verdict.node ? 0 : rate };
 }
 
 async function targets(now, peers) {
     const { links, actions } = peers;
 
-    return [...links.map((link) => peerPart("links", link)),
-        ...actions.map((a) => ({ key: `action/${idOf(a)}`, name: a.name, type: a.type, kind: !a.enable ? "soft" : a.status === "connected" ? "good" : "bad", state: a.enable ? a.status : "disabled",
-            rate: actionRate(a), backlog: a.metrics.queuing, age: a.backlogMs, page: `connectors${at("actions", idOf(a))}`, history: partHistory("actions", idOf(a)) })),
+    return [...links.map((link) => peerPart("links", link, peers.verdicts)),
+        ...actions.map((a) => ({ key: `action/${idOf(a)}`, name: a.name, type: a.type, ...judged(a.verdict), sentRate: a.sentRate, counts: "records from rules",
+            rate: actionRate({ ...a, metrics: a.verdict.metrics }), backlog: a.verdict.metrics.queuing, age: a.verdict.backlog_age_ms, page: `connectors${at("actions", idOf(a))}`, history: partHistory("actions", idOf(a)) })),
         { key: "subscribers", name: "Subscribers", kind: now.subscriptions ? "good" : "soft", state: counted(now.subscriptions, "subscription"),
             rate: links.length === 0 ? brokerRate(now, "sent") : await packetRate("sent", peers), page: "subscriptions",
             history: links.length === 0 ? brokerHistory("sent") : partHistory("packets", "sent") }];
 }
 
-const sites = (_, peers) => [...peers.sites.map((site) => peerPart("sites", site)),
-    ...peers.suspended.map((site) => ({ key: `sites/${site.name}`, name: site.name, kind: "warn", state: "suspended", page: pageOf("sites", site) }))];
+const sites = (_, peers) => [...peers.sites.map((site) => peerPart("sites", site, peers.verdicts)),
+    ...peers.suspended.map((site) => ({ key: `sites/${site.name}`, name: site.name, ...judged(peers.verdicts.of("site", site.name)), page: pageOf("sites", site) }))];
 const COLUMNS = [["Devices", devices], ["Sites", sites], ["Broker", broker], ["Rules", rules], ["Targets", targets]];
 
 function partBox(part, selectedKey, select, nameOf) {
-    const flow = [part.state, part.rate !== undefined && perSecond(part.rate), part.backlog > 0 && `${number(part.backlog)} waiting for ${duration(part.age)}`].filter(Boolean).join(", ");
+    const flow = [part.state, part.rate !== undefined && perSecond(part.sentRate ?? part.rate), part.backlog > 0 && `${number(part.backlog)} waiting for ${duration(part.age)}`].filter(Boolean).join(", ");
 
     return h(`button.part.${part.kind}`, { type: "button", "data-key": part.key, "aria-pressed": String(part.key === selectedKey), onclick: () => select(part) },
         h("span", {}, h("strong", {}, part.name), part.type && [" ", h("small", {}, part.type)]), h("small", {}, flow),
@@ -188,6 +193,7 @@ export function showPicture(place) {
         selectedKey = key;
         updateDetail = showDetail(detail, find(key));
         drawColumns();
+        detail.scrollIntoView({ block: "nearest" });
         updateDetail(find(key)).catch((error) => detail.prepend(problem(error)));
     }
 
@@ -196,9 +202,11 @@ export function showPicture(place) {
     resizes.observe(columns);
     place.append(h("section.card", { "aria-label": "Data path" }, h("h2", {}, "Data path"), h("div.path", {}, columns, edges), detail));
     const stop = poll(place, EVERY_MS, async () => {
-        const [actions, now, allSites, links] = await Promise.all([actionsWithMetrics(), ...["/monitor_current", "/federation/sites", "/federation/links"].map((path) => get(path))]);
+        const [now, verdicts, listed, allSites, links] = await Promise.all([get("/monitor_current"), readVerdicts("rule", "action", "device", "site", "link"),
+            ...["/actions_summary", "/federation/sites", "/federation/links"].map((path) => getOr([], path))]);
+        const actions = listed.map((action) => withSentRate(action, verdicts.of("action", idOf(action))));
 
-        parts = await Promise.all(COLUMNS.map(([, read]) => read(now, { sites: allSites.filter(isInService), suspended: allSites.filter((site) => site.status === "suspended"), links, actions, selectedKey })));
+        parts = await Promise.all(COLUMNS.map(([, read]) => read(now, { sites: allSites.filter(isInService), suspended: allSites.filter((site) => site.status === "suspended"), links, actions, verdicts })));
         drawColumns();
         if (find(selectedKey)) await updateDetail(find(selectedKey));
     });

@@ -49,14 +49,14 @@ function countCard(title, prefixes, metrics) {
 const unwantedCard = (metrics) => card("Messages that no subscriber asked for",
     countTable(Object.entries(UNWANTED).map(([name, reason]) => [reason, metrics[name]]).filter(([, count]) => count > 0)));
 
-function show(place, _, { clientid = "" }) {
+function show(place, _, { clientid = "", username = "" }) {
     const form = h("form.bar", { onsubmit: (event) => { event.preventDefault(); goTo(`refusals?${new URLSearchParams(values(form))}`); } },
-        field("Client ID", h("input", { name: "clientid", value: clientid })), h("button.main", {}, "Search"));
+        field("Client ID", h("input", { name: "clientid", value: clientid })), field("User name", h("input", { name: "username", value: username })), h("button.main", {}, "Search"));
     const content = h("div");
 
     place.append(form, content);
     return poll(place, EVERY_MS, async () => {
-        const [latest, metrics] = await Promise.all([get("/refusals", { limit: SHOWN, ...clientid && { clientid } }), get("/metrics", { aggregate: true })]);
+        const [latest, metrics] = await Promise.all([get("/refusals", { limit: SHOWN, ...clientid && { clientid }, ...username && { username } }), get("/metrics", { aggregate: true })]);
 
         update(content, card("By client and cause", refusalTable(latest.data, "Nothing has been refused."),
             h("small", {}, "Each node keeps 2,000 rows, by client and cause, until it restarts. The counts below are of all clients.")),

@@ -1,16 +1,19 @@
 // retained.js - retained messages: find, read, remove.
 import { api, get, mayChange } from "../api.js";
 import { act, button, field, h, number, payloadText, searchForm, table, when } from "../dom.js";
+import { pageOf } from "../lists.js";
 import { pages } from "./clients.js";
 
 const MOST = 10000;
-const ROWS_PER_PAGE = 50;
+const VALID_FILTER = /^((\+|[^+#/]*)\/)*(\+|#|[^+#/]*)$/;
 
 const messagePath = (topic) => `/mqtt/retainer/message/${encodeURIComponent(topic)}`;
 
 // A text with a wildcard is a topic filter; any other is looked for in the topics. The API neither sorts nor searches.
 async function find(text) {
     const isFilter = /[+#]/.test(text);
+
+    if (isFilter && !VALID_FILTER.test(text)) throw new Error(`${text} is no topic filter: + stands for one whole level, and # only for the last.`);
     const { data, meta } = await get("/mqtt/retainer/messages", { limit: MOST, ...isFilter && { topic: text } });
     const exact = text && !isFilter && meta.hasnext && !data.some((m) => m.topic === text) ? (await get("/mqtt/retainer/messages", { topic: text })).data : [];
     const found = [...exact, ...data].filter((m) => isFilter || m.topic.toLowerCase().includes(text.toLowerCase()));
@@ -23,13 +26,11 @@ async function deleteAll(messages) {
 }
 
 async function list(place, query) {
+    place.append(searchForm("retained", field("Word or topic filter", h("input", { name: "topic", value: query.topic, placeholder: "plant/#" }))));
     const { found, searched } = await find(query.topic ?? "");
-    const page = Number(query.page) || 1;
-    const data = found.slice((page - 1) * ROWS_PER_PAGE, page * ROWS_PER_PAGE);
-    const meta = { page, count: found.length, hasnext: page * ROWS_PER_PAGE < found.length };
+    const { shown: data, meta } = pageOf(found, query);
 
-    place.append(searchForm("retained", field("Word or topic filter", h("input", { name: "topic", value: query.topic, placeholder: "plant/#" }))),
-        searched ? h("p", {}, `Only ${number(searched)} messages were searched. Use a topic filter to see the others.`) : "",
+    place.append(searched ? h("p", {}, `Only ${number(searched)} messages were searched. Use a topic filter to see the others.`) : "",
         query.topic && found.length ? h("p", {}, button(place, "Delete all that were found", () => deleteAll(found),
             { kind: "danger", sure: `Delete the ${number(found.length)} retained messages that match "${query.topic}"?` })) : "");
     place.append(h("section.card", {}, table([

@@ -6,7 +6,9 @@ import { labelOf, sectionControl } from "../fields.js";
 import { loadLocks, lockNotice, lockWithin } from "../locks.js";
 import { sqlEditor, writeSql } from "../sql-editor.js";
 import { guard, markChanged, markSaved } from "../unsaved.js";
-import { at, deadLetters, idOf, state } from "./integration.js";
+import { readVerdicts, reasonOf, statePill } from "../verdicts.js";
+import { deadLetters } from "./dead-letters.js";
+import { at, idOf, readParts } from "./integration.js";
 import { openActionDialog } from "./new-action.js";
 import { ASSETS, RULE_EXAMPLES } from "./rule-examples.js";
 import { RULE_COUNTERS } from "./rules.js";
@@ -39,7 +41,7 @@ function actionChooser(rule, actions, createButton) {
     const named = [...new Set([...actions.map(idOf), ...rule.actions.filter((a) => typeof a === "string"), "console"])];
     const boxes = new Map(named.map((id) => [id, h("input", { type: "checkbox", checked: chosen.includes(id) })]));
     const republish = sectionControl(REPUBLISH, { republish: rule.actions.filter((a) => a.function === "republish").map((a) => a.args ?? {}) });
-    const note = (id) => actions.filter((a) => idOf(a) === id).map(state);
+    const note = (id) => actions.filter((a) => idOf(a) === id).map((a) => statePill(a.verdict));
     const row = (id) => h("label.check", {}, boxes.get(id), id === "console" ? "Write to the log (console)" : id, note(id));
     const rows = h("div", {}, named.map(row));
 
@@ -158,12 +160,13 @@ async function counters(place, id) {
             ["Last", (f) => when(f.last_at)], ["Node", (f) => f.node], [detail, (f) => h("code", {}, f.example)]], rows, ""));
     };
     const limit = metrics["state.max_bytes"];
+    const verdict = (await readVerdicts("rule")).of("rule", id);
 
-    return [h("div.tiles", {}, RULE_COUNTERS.map(([title, key]) => tile(title, number(metrics[key]))),
+    return [h("div.bar.middle", {}, statePill(verdict), h("span.grow", {}, reasonOf(verdict))), h("div.tiles", {}, RULE_COUNTERS.map(([title, key]) => tile(title, number(metrics[key]))),
         metrics["dead_letters.dropped"] > 0 && tile("Dead letters dropped", number(metrics["dead_letters.dropped"])),
         limit > 0 && tile("State in use", `${Math.round(100 * metrics["state.bytes"] / limit)} %`)),
     reasons("failures", "Recent failures", "Example"), reasons("drops", "Dropped or adjusted readings", "Time less arrival"),
-    reasons("mismatches", "Values of another type", "Last value"), metrics.dead_letters > 0 && await deadLetters(place, `rule:${id}`)];
+    reasons("mismatches", "Values of another type", "Last value"), metrics.dead_letters > 0 && await deadLetters(place, `rule:${id}`, metrics.dead_letters)];
 }
 
 const readAgain = (id) => get(at("rules", id)).catch((error) => {
@@ -184,7 +187,7 @@ function assetsNote(place) {
 
 // An empty id makes a new rule.
 export async function editRule(place, id) {
-    const [rule, actions, events, functions] = await Promise.all([id ? get(at("rules", id)) : NEW_RULE, get("/actions"), get("/rule_events"), get("/rule_functions"), loadLocks()]);
+    const [rule, actions, events, functions] = await Promise.all([id ? get(at("rules", id)) : NEW_RULE, readParts("actions"), get("/rule_events"), get("/rule_functions"), loadLocks()]);
     const others = conflictGuard(rule);
     const lock = id && lockWithin(`rule_engine.rules.${id}`);
     const isEditable = mayChange() && !lock;

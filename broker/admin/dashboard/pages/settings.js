@@ -1,12 +1,13 @@
 // settings.js - listeners, the sections of the configuration as forms, and topic rewrite.
 import { essentialsOf, hasEffect } from "../alternatives.js";
 import { api, get, mayChange } from "../api.js";
-import { act, button, card, createLink, crumbs, field, goTo, h, number, pill, table } from "../dom.js";
+import { act, button, card, createLink, crumbs, field, goTo, h, number, table } from "../dom.js";
 import { labelOf } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas, withFields, without } from "../form.js";
 import { placeOfSetting } from "../manual.js";
 import { loadLocks, lockOf, lockWithin } from "../locks.js";
 import { guard, markSaved } from "../unsaved.js";
+import { stateWithReason, withVerdicts } from "../verdicts.js";
 
 const LISTENER_TYPES = [["tcp", "TCP"], ["ssl", "TLS"], ["ws", "WebSocket"], ["wss", "WebSocket over TLS"]];
 const LISTENER_FIRST = ["name", "bind", "max_connections", "enable_authn", "websocket.mqtt_path",
@@ -23,13 +24,6 @@ const listenerPath = (id) => `/listeners/${encodeURIComponent(id)}`;
 
 // A free-form section says in x-fields what it holds.
 const fieldsOf = (schema) => schema["x-fields"] ?? schema;
-
-// Names the nodes on which a listener is down while it runs on others.
-function downOn(l) {
-    const down = (l.node_status ?? []).filter((n) => !n.status?.running).map((n) => n.node);
-
-    return down.length && down.length < l.node_status.length ? `down on ${down.join(", ")}` : "";
-}
 
 async function listenerForm(place, id) {
     const types = (await schemas()).settings.properties.listeners.properties;
@@ -58,11 +52,11 @@ async function listeners(place, [id]) {
 
     place.append(h("div.bar", {}, createLink("listeners/", "Create listener")), card("", table([
         ["Listener", (l) => h("a", { href: `#${listenerPath(l.id)}` }, l.id)], ["Address", (l) => String(l.bind)],
-        ["Status", (l) => [l.status?.running ? pill("running", "good") : pill("stopped", l.enable ? "bad" : "soft"), " ", downOn(l)]],
+        ["Status", (l) => stateWithReason(l.verdict)],
         ["Connections", (l) => number(l.status?.current_connections), "number"], ["Limit", (l) => number(l.status?.max_connections), "number"],
         ["", (l) => [l.status?.running ? [command(l, "stop"), " ", command(l, "restart")] : command(l, "start"), " ",
             !lockWithin(`listeners.${l.type}.${l.name}`) && button(place, "Delete", () => api("DELETE", listenerPath(l.id)), { kind: "danger", sure: `Delete ${l.id} and disconnect its clients?` })]],
-    ], await get("/listeners"), "No listener is configured.")));
+    ], await withVerdicts("listener", get("/listeners"), (l) => l.id), "No listener is configured.")));
     return undefined;
 }
 

@@ -3,7 +3,7 @@ import { api, get, has, mayChange } from "../api.js";
 import { chart } from "../chart.js";
 import { ADDRESSES, act, button, card, crumbs, duration, facts, field, goTo, h, number, pill, poll, table, update, values, when } from "../dom.js";
 import { manualLink } from "../manual.js";
-import { completenessCard, isDirect, isManaged, peerQueues, peerSummary, peerTable } from "./federation.js";
+import { completenessCard, isDirect, isManaged, peerQueues, peerSummary, peerTable, readPeers } from "./federation.js";
 
 const EVERY_MS = 2000;
 const MINUTE_MS = 60000;
@@ -55,7 +55,7 @@ async function overview(place) {
 
     place.append(content, direct, mayInvite ? invitation(place, settings) : "");
     return poll(place, EVERY_MS, async () => {
-        const [sites, links, rollouts] = await Promise.all([get("/federation/sites"), get("/federation/links"), has("GET /federation/rollouts") ? get("/federation/rollouts") : []]);
+        const [sites, links, rollouts] = await Promise.all([readPeers("sites"), readPeers("links"), has("GET /federation/rollouts") ? get("/federation/rollouts") : []]);
 
         update(content, links.length > 0 && peerTable("links", links), (sites.length > 0 || links.length === 0) && peerTable("sites", sites, [
             ["Alarms", (s) => health(s, number(s.health.alarm_count)), "number"],
@@ -92,7 +92,7 @@ function oneSite(place, name) {
 
     place.append(crumbs("sites", "Sites", name), summary, h("div.charts", {}, Object.values(charts)), lists);
     return poll(place, EVERY_MS, async () => {
-        const [completeness, site, history, devices, log] = await Promise.all([get("/federation/completeness"), ...["", "/history", "/devices", "/log"].map((part) => get(path + part))]);
+        const [completeness, [site], history, devices, log] = await Promise.all([get("/federation/completeness"), readPeers("sites", name), ...["/history", "/devices", "/log"].map((part) => get(path + part))]);
         const spanMs = Math.max(MINUTE_MS, (history.hour.at(-1)?.time_ms ?? 0) - (history.hour[0]?.time_ms ?? 0));
 
         update(summary, peerSummary("sites", site, [
@@ -169,7 +169,7 @@ function oneLink(place, name) {
 
     place.append(crumbs("sites", "Sites", name), content);
     return poll(place, EVERY_MS, async () => {
-        const link = await get(`/federation/links/${encodeURIComponent(name)}`);
+        const [link] = await readPeers("links", name);
 
         update(content, peerSummary("links", link), peerQueues("links", link));
     });

@@ -1,5 +1,6 @@
 // watch.js - what happens: alarms, traces, slow subscriptions, single topics, who changed what.
 import { api, download, get } from "../api.js";
+import { inControlWords } from "../controls.js";
 import { act, button, choice, crumbs, duration, field, h, number, pill, searchForm, submit, table, when } from "../dom.js";
 import { manualLink, placeOfAlarm } from "../manual.js";
 import { mergeAlarms } from "./attention.js";
@@ -12,9 +13,9 @@ async function alarms(place, _, query) {
     place.append(h("div.bar", {}, h("a", { href: history ? "#/alarms" : "#/alarms?activated=false" }, history ? "Active alarms" : "History"),
         history && data.length > 0 && button(place, "Clear history", () => api("DELETE", "/alarms"), { sure: "Delete the history of alarms?" })),
         h("section.card", {}, table([
-            ["Alarm", (a) => [a.message, h("div.details.mono", {}, `${a.name} `, Object.entries(a.details).map(([k, v]) => `${k}=${typeof v === "number" ? number(v) : v}`).join(" "))]],
+            ["Alarm", (a) => [inControlWords(a.message), h("div.details.mono", {}, `${a.name} `, Object.entries(a.details).map(([k, v]) => `${k}=${typeof v === "number" ? number(v) : v}`).join(" "))]],
             ["Severity", (a) => a.severity && pill(a.severity, a.severity === "critical" ? "bad" : "warn")], ["Node", (a) => a.node], ["Since", (a) => when(a.activate_at)],
-            ["What to do", (a) => [a.remedy, " ", manualLink(placeOfAlarm(a.name))]],
+            ["What to do", (a) => [inControlWords(a.remedy ?? ""), " ", manualLink(placeOfAlarm(a.name))]],
             ["Duration", (a) => duration(Number(a.duration))],
             ["", (a) => !history && button(place, "Deactivate", () => api("POST", "/alarms/force_deactivate", { name: a.name }), { sure: `Deactivate ${a.name}? Its cause may remain.` })],
         ], history ? data : mergeAlarms(data), history ? "The history is empty." : "No alarm is active."), pages("alarms", query, meta)));
