@@ -15,6 +15,7 @@
 #include "bridge/queue/failed_inputs.h"
 #include "bridge/queue/handover.h"
 #include "bridge/queue/sink.h"
+#include "bridge/rules/action.h"
 #include "bridge/rules/feeds/direct_source.h"
 #include "bridge/rules/feeds/feed_markers.h"
 #include "bridge/rules/gate.h"
@@ -88,6 +89,8 @@ static bool on_published(struct worker *w, struct publish_request *r, struct mes
         struct rule_event event = { .type = EVENT_MESSAGE_PUBLISH,
                                     .node = w->broker->node_name,
                                     .client = r ? r->client : NULL,
+                                    .request = r,
+                                    .outer = r && r->origin == ORIGIN_RULE ? action_publishing_event() : NULL,
                                     .dup = r && r->dup,
                                     .is_from_link = r && r->origin == ORIGIN_LINK,
                                     .skip = r ? r->skip : SKIP_NO_QUEUE,

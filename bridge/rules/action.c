@@ -10,7 +10,7 @@
 #include "broker/lib/client/url_template.h"
 #include "conf/settings/conf.h"
 
-static const struct action_kind *const kinds[] = { &action_republish, &action_console, &action_relay };
+static const struct action_kind *const kinds[] = { &action_republish, &action_console, &action_relay, &action_command };
 
 struct action {
     const struct action_kind *kind;    /* NULL: out of service */
@@ -45,7 +45,8 @@ struct action *action_new(const struct conf_value *args, char *error, size_t err
         (void)snprintf(error, error_size, "this function is not built in");
         return a;
     }
-    a->state = a->kind->create(conf_value_get(args, VIEW("args")), error, error_size);
+    a->state =
+        a->kind->create(a->kind == &action_command ? args : conf_value_get(args, VIEW("args")), error, error_size);
     if (!a->state)
         a->kind = NULL;
     return a;
@@ -87,6 +88,13 @@ void action_count_refusal(const struct action *a)
 bool action_has_queue(const struct action *a)
 {
     return strchr(action_name(a), ':') != NULL;
+}
+
+bool action_commands(const struct action *a, uint64_t *expiry_ms)
+{
+    if (a->kind == &action_command && expiry_ms)
+        *expiry_ms = command_expiry_ms(a->state);
+    return a->kind == &action_command;
 }
 
 size_t action_published_bytes(const struct action *a, const struct action_call *call)

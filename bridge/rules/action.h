@@ -23,6 +23,7 @@ enum action_outcome {
     ACTION_NO_ROOM,           /* failed because its queue is full, which has an alarm of its own */
     ACTION_OUT_OF_SERVICE,    /* what it needs is not there */
     ACTION_DISCARDED,         /* it is disabled, or nobody has made it */
+    ACTION_UNCOUNTED,         /* it has ignored the result, or counts it when the answer comes */
 };
 
 struct rule_event;
@@ -48,6 +49,10 @@ void           action_free(struct action *a);
 const char *action_name(const struct action *a);
 
 bool action_has_queue(const struct action *a);
+/* The expiry of its commands. False: it is of another kind (action_command.h). */
+bool action_commands(const struct action *a, uint64_t *expiry_ms);
+/* The event whose result an action publishes now; or NULL. Thread: a worker. */
+const struct rule_event *action_publishing_event(void);
 
 /* What it would do with a result. An action that passes nothing on, such as the console, takes nothing. */
 enum sink_room action_room(const struct action *a);

@@ -12,7 +12,8 @@ struct action_kind {
     enum sink_room (*room)(const void *state);    /* NULL: SINK_TAKES_NOTHING */
 };
 
-extern const struct action_kind action_republish, action_console, action_sink;
+extern const struct action_kind action_republish, action_console, action_sink, action_command;
+uint64_t command_expiry_ms(const void *state);
 /* 0 if the payload cannot be made. */
 size_t republish_payload_bytes(const void *state, const struct action_call *call);
 

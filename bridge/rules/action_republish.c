@@ -208,12 +208,20 @@ static bool delays_own_result(const struct action_call *call, struct view topic)
            view_eq_str(message_sender(call->event->message, &username), call->rule_id);
 }
 
+static _Thread_local const struct rule_event *publishing_event;
+
+const struct rule_event *action_publishing_event(void)
+{
+    return publishing_event;
+}
+
 enum action_outcome action_publish(const struct action_call *call, const struct message_parts *parts, bool direct)
 {
     struct publish_request r = { .parts = *parts, .origin = ORIGIN_RULE, .direct = direct };
     struct publish_outcome outcome;
     struct result_outer    outer;
     bool                   is_marked;
+    const struct rule_event *outer_event = publishing_event;
 
     if (delays_own_result(call, parts->topic)) {
         log_limited(LOG_WARN, NULL, "recursive_republish_detected rule=%s", call->rule_id);
@@ -225,7 +233,9 @@ enum action_outcome action_publish(const struct action_call *call, const struct 
     r.without_rules = rule_event_is_past(call->event);    /* they would take the past for the present */
     rule_watch_mark(&r.parts);
     is_marked = publication_begin_result(call->worker, call->rule_id, &outer);
+    publishing_event = call->event;
     outcome = publish_request(call->worker, &r);
+    publishing_event = outer_event;
     if (is_marked)
         result_end(call->worker, outer);
     if (outcome.reason < RC_UNSPECIFIED_ERROR)

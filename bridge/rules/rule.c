@@ -127,6 +127,16 @@ static void load_actions(struct rule *r, const struct conf_value *list, const st
     }
 }
 
+static void find_commands(struct rule *r)
+{
+    for (size_t i = 0; i < r->action_count; i++) {
+        uint64_t expiry_ms = 0;
+
+        r->commands |= action_commands(r->actions[i], &expiry_ms);
+        r->command_expiry_ms = max_u64(r->command_expiry_ms, expiry_ms);
+    }
+}
+
 /* Where a rule looks: topics into the index, events into a flag. */
 static void select_from(struct rule_set *set, struct rule *r)
 {
@@ -257,6 +267,7 @@ void rules_load(const struct conf *conf)
         if (sql_is_stateful(r->sql))
             load_input(set, r, old);
         load_actions(r, c->actions, old && old->id == c->id && old->actions ? old : NULL);
+        find_commands(r);
         r->may_repeat_message = r->action_count > 0 && sql_may_repeat_message(r->sql);
         set->may_repeat_message |= r->may_repeat_message;
         select_from(set, r);

@@ -15,8 +15,10 @@
 #include "broker/lib/mqtt/topic.h"
 
 struct client_info;
+struct command_cause;
 struct connection;
 struct message;
+struct publish_request;
 struct session;
 struct sparkplug_index;
 
@@ -46,6 +48,9 @@ struct rule_event {
     const char               *node;
     const struct client_info *client;        /* whose it is; NULL: the broker's own */
     const struct message     *message;       /* MESSAGE_..., DELIVERY_DROPPED, ..._FAILED */
+    const struct publish_request *request;   /* MESSAGE_PUBLISH, while it is routed; or NULL */
+    const struct rule_event  *outer;         /* ... if a rule republishes it: what that rule saw */
+    const struct command_cause *cause;       /* in place of both, for a slow rule that commands */
     struct connection        *connection;    /* CLIENT_... */
     const struct session     *session;       /* NULL: the client has none yet */
     struct view               subscriber;    /* a receiver without a session: its client ID and user name, if known */

@@ -20,6 +20,8 @@ struct rule {
     struct action       **actions;
     size_t                action_count;
     bool                  may_repeat_message; /* in each of its records: record_budget.h */
+    bool                  commands;   /* one of its actions does: action_command.h */
+    uint64_t              command_expiry_ms; /* the longest of those */
     struct rule_counters *counters;
     struct rule_input    *input;      /* with a window, a join or history (stateful/); or NULL */
 };

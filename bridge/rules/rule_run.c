@@ -6,6 +6,7 @@
 #include "bridge/queue/exactly_once.h"
 #include "bridge/queue/shared_members.h"
 #include "bridge/rules/action.h"
+#include "bridge/rules/action_command.h"
 #include "bridge/rules/feeds/feed_markers.h"
 #include "bridge/rules/record_budget.h"
 #include "bridge/rules/rule_loss.h"
@@ -128,11 +129,12 @@ static void fail_action(const struct rule_pass *p, size_t i, enum action_outcome
 {
     bool has_queue = action_has_queue(p->rule->actions[i]); /* which notes its own loss */
     bool is_rules_fault = outcome == ACTION_FAILED || outcome == ACTION_OUT_OF_SERVICE;
+    bool is_command = action_commands(p->rule->actions[i], NULL); /* which is never retried */
 
-    if (p->event->retry.attempts > 0 || (is_rules_fault && !call->recursive))
+    if (p->event->retry.attempts > 0 || (is_rules_fault && !call->recursive && !is_command))
         rule_retry_keep(p, i + 1, call->eval->error);
     rule_report_action_failure(p->rule, topic_of(p->event), has_queue, outcome, call->eval->error);
-    if (!has_queue && !call->recursive)
+    if (!has_queue && !call->recursive && !is_command)
         feeds_note_republish_failure(p->worker, p->rule->id);
     hook_rule_traced(p->worker, p->rule->id, "action_failed", view_of(call->eval->error));
     keep_failure(p, call->eval->error, call->selected);
@@ -189,6 +191,8 @@ void rule_act(void *arg, struct eval *e, const struct value *selected)
         if (UNLIKELY(p->event->retry.action) && p->event->retry.action != i + 1)
             continue;
         outcome = action_run(p->rule->actions[i], &call);
+        if (outcome == ACTION_UNCOUNTED)
+            continue;
         if (outcome == ACTION_DONE) {
             rule_count(counters, RULE_ACTIONS_SUCCESS);
             hook_rule_traced(p->worker, p->rule->id, "action_success", VIEW_NONE);
@@ -233,6 +237,8 @@ __attribute__((noinline)) static void gather_rows(const struct rule_set *set, co
         rule_settle(p, SQL_FAILED, "too many rules cause one another");
         return;
     }
+    if (p->rule->commands && !command_rule_takes_input(p))
+        return;
     rule_input_begin(p->rule, p->event, depth, record);
     if (UNLIKELY(sql_is_slow(p->rule->sql)))
         rule_run_aside(set, p, e, &running.at_work, record);

@@ -7,6 +7,7 @@
 #include "bridge/queue/exactly_once.h"
 #include "bridge/queue/markers.h"
 #include "bridge/queue/shared_members.h"
+#include "bridge/rules/action_command.h"
 #include "bridge/rules/record_budget.h"
 #include "bridge/rules/rule_parts.h"
 #include "bridge/rules/rule_watch.h"
@@ -47,6 +48,7 @@ struct slow_run {
     struct record_source source;
     struct rule_replay *replay;      /* a copy; or NULL */
     struct rule_event_retry retry;
+    struct command_cause *cause;     /* or NULL */
     char               *key;
     struct buffer       event;       /* its columns, as record.h has them */
     size_t              bytes;
@@ -137,6 +139,7 @@ static struct rule_event event_of(const struct slow_run *r)
                                 .birth = r->birth,
                                 .replay = r->replay,
                                 .retry = r->retry,
+                                .cause = r->cause,
                                 .identity = r->identity,
                                 .rule_id = r->rule->id };
 }
@@ -181,6 +184,7 @@ static void run_free(struct slow_run *r)
     publication_unref(r->publication);
     rule_set_unref(r->set);
     free(r->replay);
+    free(r->cause);
     free(r->key);
     free(r);
 }
@@ -347,6 +351,10 @@ static struct slow_run *run_new(const struct rule_set *set, const struct rule_pa
     r->has_own_birth = p->event->message || p->event->has_own_birth;
     r->birth = rule_event_birth(p->event);    /* the next one may arrive before the evaluation begins */
     r->retry = p->event->retry;
+    if (p->rule->commands && !p->rule->input) {
+        r->cause = mem_alloc(sizeof(*r->cause));
+        *r->cause = command_cause_of(p->event);
+    }
     buffer_init(&r->event);
     buffer_init(&r->results);
     return r;

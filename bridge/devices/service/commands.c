@@ -9,6 +9,8 @@
 #include "bridge/devices/service/inbox.h"
 #include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
+#include "bridge/devices/service/triggers.h"
+#include "bridge/devices/writer_name.h"
 #include "broker/core/broker.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/lib/base/clock.h"
@@ -24,6 +26,8 @@
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/lib/mqtt/utf8.h"
+#include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 
 enum {
     ID_MAX = 128,
@@ -68,6 +72,19 @@ static const char *field_of(const struct command *c, const char *name)
     return text ? text : "";
 }
 
+static json_t *repaired_string(const char *text)
+{
+    char   *copy = text ? mem_strdup(text) : NULL;
+    json_t *string;
+
+    if (!copy)
+        return NULL;
+    unicode_repair(copy);
+    string = json_string(copy);
+    free(copy);
+    return string;
+}
+
 static void set_result(struct command *c, enum command_result result, const char *detail, struct view output)
 {
     free(c->detail);
@@ -80,6 +97,17 @@ static void set_result(struct command *c, enum command_result result, const char
 static bool is_from_inbox(const struct command *c)
 {
     return c->in && c->in->row;
+}
+
+/* NULL: it is an MQTT message. A client may have any user name. */
+static const char *interface_of(const struct command *c)
+{
+    return json_object_get(c->record, "clientid") ? NULL : writer_interface(view_of(field_of(c, "sender")));
+}
+
+static bool is_from_rule(const struct command *c)
+{
+    return interface_of(c) && view_starts_with(view_of(field_of(c, "sender")), VIEW(WRITER_RULE));
 }
 
 static void free_command(struct command *c)
@@ -119,7 +147,7 @@ static void write_audit_record(struct job *job)
         (void)json_object_update_new(command, json_text_read(view_of(c->output), 0, nullptr));
     (void)json_object_set_new(command, "result", json_string(command_result_name(c->result)));
     (void)json_object_set_new(command, "repeated", json_boolean(c->is_repeat));
-    service.audit(c->conf, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:I, s:s, s:o}", "from", "mqtt", "source",
+    service.audit(c->conf, json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:I, s:s, s:o}", "from", interface_of(c) ? interface_of(c) : "mqtt", "source",
                                      field_of(c, "sender"), "source_ip", field_of(c, "peer_host"), "operation_type",
                                      "devices", "operation_id", "devices command", "operation_result",
                                      c->result == COMMAND_OK ? "success" : "failure", "duration_ms",
@@ -133,6 +161,18 @@ static bool has_public_reason(const struct command *c)
     return c->result != COMMAND_OK && c->result != COMMAND_DENIED && c->result != COMMAND_OFFLINE &&
            (c->result != COMMAND_UNKNOWN || c->is_refused) && *c->detail && strlen(c->detail) <= KIB &&
            utf8_valid(view_of(c->detail), true);
+}
+
+/* The writers of writers.h may know every reason. */
+static void answer_writer(const struct command *c, struct view json)
+{
+    json_t *answer = json_text_read(json, 0, NULL);
+
+    if (c->result != COMMAND_OK)
+        (void)json_object_set_new(answer, "reason", repaired_string(c->detail));
+    if (is_from_inbox(c))
+        inbox_send_answer(c->in->row, answer);
+    intake_give_answer(&c->in->receiver, answer);
 }
 
 static void publish_answer(const struct command *c)
@@ -149,6 +189,8 @@ static void publish_answer(const struct command *c)
     command_writes_put_members(&json, json_object_get(c->record, "writes"), c->result,
                                view_of(c->output ? c->output : ""));
     buffer_append_view(&json, VIEW("}"));
+    if (c->in && interface_of(c))
+        answer_writer(c, buffer_view(&json));
     buffer_printf(&topic, "%s/cmd_resp", field_of(c, "topic"));
     if (correlation.p)
         props_put_view(&props, PROP_CORRELATION_DATA, correlation);
@@ -315,6 +357,10 @@ static const char *why_denied(const struct live_device *d, const struct intake *
                "sender";
     if (in->client_id && !in->is_verified)
         return "the broker has not verified the sender's user name: no authenticator has checked its password or token";
+    if (!in->client_id && view_starts_with(view_of(in->sender), VIEW(WRITER_RULE)))
+        return "writers must name the rule as rule:ID, and the proved user or the link that has published its message";
+    if (!in->client_id && writer_interface(view_of(in->sender)))
+        return "writers does not name the caller as api_key:NAME, dashboard:USER or ctl:local";
     return "the sender is not in writers";
 }
 
@@ -412,6 +458,8 @@ static void on_id_recorded(void *command, enum status st, UNUSED void *worker)
         intake_release(same->in, c->is_recorded);
     if (c->is_recorded && !disk_has_failed())
         result = check_command(c, d, &request, &raw, &detail, &output);
+    if (result == COMMAND_OK && is_from_rule(c))
+        triggers_note_writes(d, c->body);
     if (result == COMMAND_OK)
         process_ask(d, &request, on_written, c);
     else
@@ -477,19 +525,6 @@ static void begin_command(struct command *c, struct live_device *d)
 
 /* ---- a new message ---- */
 
-static json_t *repaired_string(const char *text)
-{
-    char   *copy = text ? mem_strdup(text) : NULL;
-    json_t *string;
-
-    if (!copy)
-        return NULL;
-    unicode_repair(copy);
-    string = json_string(copy);
-    free(copy);
-    return string;
-}
-
 /* 0: the field is no number. */
 static int64_t read_time(const json_t *body, const char *name)
 {
@@ -515,6 +550,8 @@ static void read_message(struct command *c)
                           "clientid", repaired_string(c->in->client_id), "peer_host", c->in->peer_host,
                           "response_topic", repaired_string(c->in->response_topic));
     audit_values(c, AUDITED_VALUE_MAX);
+    if (is_from_rule(c))
+        (void)json_object_set(c->record, "publisher", json_object_get(c->body, "publisher"));
     if (c->in->proof)
         (void)json_object_set_new(c->record, "sender_proved_by", json_string(c->in->proof));
 }
@@ -641,6 +678,8 @@ void commands_receive(struct intake *in)
     } else if (buffer_len(&c->key) == 0) {
         c->is_repeat = in->is_resent;
         conclude_with(c, COMMAND_INVALID, "a command is a JSON object of at most 256 KB, with an id of 1 to 128 bytes");
+    } else if (!in->row && interface_of(c) && !node_state_all_know(service.broker->state, LINK_FEATURE_0_9)) {
+        conclude_with(c, COMMAND_FAILED, "commands of rules and operators need feature level 18");
     } else if (!in->row && service_is_clustered()) {
         pass_to_owner(c);
     } else if (!repeat_command(c)) {

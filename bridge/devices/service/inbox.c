@@ -10,12 +10,14 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/message.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/store/node_state.h"
 
-enum { LAYOUT = 1, ROWS_MAX = 10000 };
+enum { LAYOUT = 1, ROWS_MAX = 10000, ANSWER_WAIT_MS = 60000 };
 #define KIND "c"
+#define ANSWER_KIND "a"
 
 struct inbox_row {
     struct node       link; /* of inbox.taken, or of a search */
@@ -24,13 +26,28 @@ struct inbox_row {
     char              key[];
 };
 
+/* A receiver for a command that this node has put. */
+struct awaited_answer {
+    struct node            link; /* of inbox.awaited */
+    struct buffer          key;
+    int64_t                until_unix_ms;
+    struct answer_receiver receiver;
+};
+
+struct arrived_answer {
+    struct buffer key;
+    json_t       *answer;
+};
+
 static struct {
+    struct list   awaited; /* the oldest first */
+    atomic_uint   awaited_count;
     struct list   taken;
     struct table  taken_by_key;
     struct letter news;
     atomic_bool   wants_news; /* the worker runs, and `news` is not in its mailbox */
     bool          has_started;
-} inbox = { .taken = LIST_INIT(inbox.taken) };
+} inbox = { .awaited = LIST_INIT(inbox.awaited), .taken = LIST_INIT(inbox.taken) };
 
 static struct tables *tables(void)
 {
@@ -54,8 +71,65 @@ const char *inbox_problem(void)
     return tables_count(tables(), TABLES_DEVICE_INBOX) >= ROWS_MAX ? "too many commands are under way" : NULL;
 }
 
+static void await_answer(struct intake *in, struct view key, int64_t due_unix_ms)
+{
+    struct awaited_answer *a = mem_zalloc(sizeof(*a));
+
+    buffer_append_view(&a->key, key);
+    a->until_unix_ms = (int64_t)max_u64((uint64_t)due_unix_ms, clock_unix_ms()) + ANSWER_WAIT_MS;
+    a->receiver = in->receiver;
+    in->receiver.answered = NULL;
+    list_push_back(&inbox.awaited, &a->link);
+    (void)atomic_fetch_add(&inbox.awaited_count, 1);
+}
+
+static void end_wait(struct awaited_answer *a)
+{
+    intake_give_unknown(&a->receiver, "no answer came from the device's owner");
+    (void)atomic_fetch_sub(&inbox.awaited_count, 1);
+    list_remove(&a->link);
+    buffer_fini(&a->key);
+    free(a);
+}
+
+static void end_waits_until(int64_t unix_ms)
+{
+    LIST_FOREACH(n, &inbox.awaited) {
+        if (NODE_OWNER(n, struct awaited_answer, link)->until_unix_ms <= unix_ms)
+            end_wait(NODE_OWNER(n, struct awaited_answer, link));
+    }
+}
+
+static void receive_answer(UNUSED struct worker *w, void *arrived_answer)
+{
+    struct arrived_answer *arrived = arrived_answer;
+
+    LIST_FOREACH(n, &inbox.awaited) {
+        struct awaited_answer *a = NODE_OWNER(n, struct awaited_answer, link);
+
+        if (!arrived->answer || !view_eq(buffer_view(&a->key), buffer_view(&arrived->key)))
+            continue;
+        intake_give_answer(&a->receiver, json_incref(arrived->answer));
+        end_wait(a);
+        break;
+    }
+    json_decref(arrived->answer);
+    buffer_fini(&arrived->key);
+    free(arrived);
+}
+
+/* Thread: the state thread. */
+static void post_answer(struct view key, struct view json)
+{
+    struct arrived_answer *arrived = mem_zalloc(sizeof(*arrived));
+
+    buffer_append_view(&arrived->key, key);
+    arrived->answer = json_text_read(json, 0, NULL);
+    worker_call(service_worker(), receive_answer, arrived);
+}
+
 /* The log index orders the commands of different nodes without their clocks. A resent one must follow its first copy. */
-void inbox_put(const struct intake *in, int64_t due_unix_ms, tables_done_fn *done, void *arg)
+void inbox_put(struct intake *in, int64_t due_unix_ms, tables_done_fn *done, void *arg)
 {
     static uint64_t        number;
     const char *const      texts[] = { in->sender, in->proof, in->client_id, in->peer_host, in->response_topic };
@@ -68,6 +142,8 @@ void inbox_put(const struct intake *in, int64_t due_unix_ms, tables_done_fn *don
     number = max_u64(number + 1, 1000 * clock_unix_ms());
     buffer_printf(&key, KIND "%s%c%016" PRIx64 "%016" PRIx64 "%s", in->device, '\0',
                   in->is_resent ? UINT64_MAX : tables_index(tables()), number, service.broker->node_name);
+    if (in->receiver.answered)
+        await_answer(in, buffer_view(&key), due_unix_ms);
     put_le(&value, LAYOUT, 1);
     put_le(&value, (uint64_t)due_unix_ms, 8);
     put_le(&value, message_published_unix_ms(in->message), 8);
@@ -143,6 +219,24 @@ static void forget_row(void *arg, UNUSED enum status st, UNUSED void *worker)
     list_remove(&row->link);
     table_remove(&inbox.taken_by_key, &row->item);
     free(row);
+}
+
+static void on_answer_sent(UNUSED void *arg, UNUSED enum status st, UNUSED void *worker) {}
+
+void inbox_send_answer(const struct inbox_row *row, const json_t *answer)
+{
+    struct tables_request *r = tables_request_new();
+    struct buffer          key = { 0 };
+    char                  *json = json_dumps(answer, JSON_COMPACT);
+
+    buffer_append_view(&key, VIEW(ANSWER_KIND));
+    buffer_append_view(&key, key_of(row));
+    tables_request_put(r, TABLES_DEVICE_INBOX, TABLES_ALWAYS, buffer_view(&key), view_of(json ? json : ""));
+    tables_request_delete(r, TABLES_DEVICE_INBOX, TABLES_ALWAYS, buffer_view(&key));
+    tables_request_persist(r);
+    tables_commit(tables(), r, &service_worker()->mailbox, on_answer_sent, NULL);
+    buffer_fini(&key);
+    free(json);
 }
 
 void inbox_finish(struct inbox_row *row, bool is_answered)
@@ -247,6 +341,8 @@ static void open_news(UNUSED struct letter *l, UNUSED void *worker)
 
 static void on_row_changed(UNUSED void *arg, struct view key, const struct view *value)
 {
+    if (value && view_starts_with(key, VIEW(ANSWER_KIND)) && atomic_load(&inbox.awaited_count) > 0)
+        post_answer(view_skip(key, strlen(ANSWER_KIND)), *value);
     if (!value || !view_starts_with(key, VIEW(KIND)) || !atomic_exchange(&inbox.wants_news, false))
         return;
     inbox.news.open = open_news;
@@ -258,10 +354,16 @@ void inbox_tick(void)
     if (!inbox.has_started)
         atomic_store(&inbox.wants_news, true);
     inbox.has_started = true;
+    end_waits_until((int64_t)clock_unix_ms());
     if (tables_count(tables(), TABLES_DEVICE_INBOX) == 0)
         return;
     take_rows_of_own_devices();
     take_rows(VIEW(KIND), (int64_t)clock_unix_ms());
+}
+
+void inbox_stop(void)
+{
+    end_waits_until(INT64_MAX);
 }
 
 void inbox_watch(struct broker *b)

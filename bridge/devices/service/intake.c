@@ -2,16 +2,21 @@
 #include "bridge/devices/service/intake.h"
 
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "auth/authorize.h"
 #include "bridge/devices/service/commands.h"
 #include "bridge/devices/service/gateway.h"
+#include "bridge/devices/service/triggers.h"
+#include "bridge/devices/writer_name.h"
 #include "broker/core/broker.h"
 #include "broker/core/receipts/hold.h"
 #include "broker/core/routing/publish.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
+#include "broker/lib/expr/json_text.h"
 #include "broker/lib/mqtt/property.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/store/node_state.h"
@@ -141,8 +146,23 @@ static void free_unposted(struct intake *in)
     free(in);
 }
 
+void intake_give_answer(struct answer_receiver *receiver, json_t *answer)
+{
+    if (receiver->answered)
+        receiver->answered(receiver->arg, answer);
+    receiver->answered = NULL;
+    json_decref(answer);
+}
+
+void intake_give_unknown(struct answer_receiver *receiver, const char *reason)
+{
+    if (receiver->answered)
+        intake_give_answer(receiver, json_pack("{s:s, s:s}", "result", "unknown", "reason", reason));
+}
+
 void intake_free(struct intake *in)
 {
+    intake_give_unknown(&in->receiver, "the broker is stopping, or the device has been removed");
     intake_release(in, !service.is_stopped);
     free_unposted(in);
 }
@@ -173,7 +193,13 @@ struct view intake_device_topic(const struct intake *in)
 
 bool intake_has_proved_sender(const struct intake *in)
 {
-    return in->is_verified && in->is_link == view_starts_with(view_of(in->sender), VIEW("link:"));
+    return in->is_verified && in->is_link == view_starts_with(view_of(in->sender), VIEW(WRITER_LINK)) &&
+           !(in->client_id && writer_interface(view_of(in->sender)));
+}
+
+void intake_copy_proved_sender(const struct intake *in, char *name, size_t size)
+{
+    (void)snprintf(name, size, "%s", intake_has_proved_sender(in) && strlen(in->sender) < size ? in->sender : "");
 }
 
 /* With the lock held, or on the service's worker. NULL: it is no device's topic for commands. */
@@ -194,12 +220,15 @@ static void open_intake(struct letter *l, void *worker)
 
     (void)atomic_fetch_sub(&((struct worker *)worker)->backlog, 1);
     in->device = name ? mem_strdup(name) : NULL;
-    if (service.is_stopped || (in->is_command && !name))
+    if (service.is_stopped || (in->is_command && !name)) {
         intake_free(in);
-    else if (in->is_command)
+    } else if (in->is_command) {
         commands_receive(in);
-    else
+    } else {
+        triggers_set_gateway_message(in);
         gateways_receive(in);
+        triggers_set_gateway_message(NULL);
+    }
 }
 
 /* ---- on the worker that routes the message ---- */
@@ -265,7 +294,7 @@ static void name_sender(struct intake *in, const struct publish_request *r)
         in->client_id = mem_strndup(client->client_id);
         in->peer_host = mem_strndup((struct view){ host, client_info_peer_host(client, host, sizeof(host)) });
     } else if (r && r->link) {
-        buffer_printf(&name, "link:%s", r->link);
+        buffer_printf(&name, WRITER_LINK "%s", r->link);
         in->is_verified = in->is_link = true;
     } else {
         buffer_printf(&name, "(%s)",
@@ -284,6 +313,15 @@ static void name_sender(struct intake *in, const struct publish_request *r)
     }
     in->sender = mem_strndup(buffer_view(&name));
     buffer_fini(&name);
+}
+
+void intake_copy_proved_publisher(const struct publish_request *r, char *name, size_t size)
+{
+    struct intake *in = mem_zalloc(sizeof(*in));
+
+    name_sender(in, r);
+    intake_copy_proved_sender(in, name, size);
+    free_unposted(in);
 }
 
 /* A client's acknowledgement waits for r->hold. A link or a source has a hold open. */
@@ -315,8 +353,7 @@ static struct intake *new_intake(struct worker *w, const struct publish_request 
     in->message = message_ref(m);
     in->is_command = is_a_command;
     in->_from = w;
-    if (is_a_command)
-        name_sender(in, r);
+    name_sender(in, r);
     return in;
 }
 
@@ -331,7 +368,7 @@ static void post_intake(struct worker *w, struct publish_request *r, struct inta
 
         in->is_resent |= atomic_exchange(&recent[digest % ARRAY_LEN(recent)], digest) == digest && r->dup;
     }
-    in->_hold = delay_acknowledgement(w, r);
+    in->_hold = w ? delay_acknowledgement(w, r) : NULL;
     if (in->is_command)
         in->response_topic = response_topic_of(w, r, in->message);
     (void)atomic_fetch_add(&service_worker()->backlog, 1);
@@ -418,6 +455,42 @@ bool intake_submit_command(struct worker *w, struct publish_request *r, struct v
 
     post_intake(w, r, in);
     return !denied;
+}
+
+bool intake_submit_for_writer(const struct writer_command *command, struct answer_receiver receiver)
+{
+    struct buffer  topic = { 0 };
+    const char    *device_topic, *publisher = command->publisher;
+    json_t        *route;
+    struct intake *in;
+    bool           names_publisher = !publisher;
+
+    (void)pthread_rwlock_rdlock(&routes.lock);
+    json_object_foreach(routes.device_topics, device_topic, route) {
+        if (strcmp(json_text_at(route, "name"), command->device) != 0)
+            continue;
+        buffer_printf(&topic, "%s" COMMAND_LEVEL, device_topic);
+        names_publisher |= publisher && *publisher && json_object_get(json_object_get(route, "writers"), publisher);
+        break;
+    }
+    (void)pthread_rwlock_unlock(&routes.lock);
+    if (buffer_len(&topic) == 0)
+        return false;
+    in = mem_alloc(sizeof(*in));
+    *in =
+        (struct intake){ .letter.open = open_intake,
+                         .message = message_new(&(struct message_parts){
+                             .topic = buffer_view(&topic), .payload = command->json, .now_ms = clock_monotonic_ms() }),
+                         .is_command = true,
+                         .is_verified = true,
+                         .is_withheld = !names_publisher,
+                         .sender = mem_strdup(command->writer),
+                         .peer_host = command->peer_host ? mem_strdup(command->peer_host) : NULL,
+                         .receiver = receiver,
+                         ._from = this_worker };
+    post_intake(this_worker, NULL, in);
+    buffer_fini(&topic);
+    return true;
 }
 
 void intake_add_hook(void)
