@@ -3,6 +3,7 @@
 #include "bridge/delivery/conduit.h"
 #include "bridge/sql/sql_parts.h"
 #include "conf/settings/output/json_schema.h"
+#include "conf/settings/place.h"
 
 /* clang-format off */
 #define FALLBACK(F) \
@@ -14,6 +15,27 @@ CONF_SECTION(fallback_action, FALLBACK)
 CONF_RAW_FIELDS(conduit_common, fallback_actions[], fallback_action)
 CONF_RAW_FIELDS(fallback_action, args, conf_republish)
 /* clang-format on */
+
+static struct conf_entry_rows rows_of_entry(const char *root, struct view type_name)
+{
+    const struct connector_type *type = connector_type_find(type_name);
+    struct conf_entry_rows       rows = { .common = conduit_common_schema() };
+    conf_schema_fn              *parameters;
+
+    if (!type)
+        return rows;
+    parameters = strcmp(root, conduit_roots[CONDUIT_ACTION]) == 0 ? type->action : type->source;
+    if (strcmp(root, conduit_roots[CONDUIT_CONNECTOR]) == 0)
+        rows.own = type->server();
+    else if (parameters)
+        rows.parameters = parameters();
+    return rows;
+}
+
+__attribute__((constructor)) static void register_entry_rows(void)
+{
+    conf_set_entry_rows(rows_of_entry);
+}
 
 /* `own` is the type's table for this part: the server's settings for a connector, else the parameters. */
 static json_t *part_schema(enum bridge_part part, const struct conf_schema *own, const struct conf *conf)

@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Keeps docs/reference/ in step with the source. It reads C as text, so it needs no build.
 
-connectors.md, alarms.md, ctl.md and metrics.md are generated whole. In log-events.md and sql-functions.md the first two columns of each table
+connectors.md, devices.md, alarms.md, ctl.md, metrics.md and the header alarm_names.h are generated whole.
+In log-events.md and sql-functions.md the first two columns of each table
 are generated, and the other columns are written by hand; a new event or function gets a row with TODO, which fails the check.
 
     reference_docs.py           reports stale and incomplete pages; check_layering.py does so too
@@ -126,7 +127,8 @@ def with_current_rows(page, text, tables, problems):
 
 PARAMETER = re.compile(rf"\bF\(\s*(\w+),\s*(\w+),\s*(NULL|(?:{STRING}\s*)+),\s*(NULL|{STRING}|IS\([^)]*\)),\s*((?:{STRING}\s*)+)\)")
 TYPE_NAMES = {"UINT": "integer", "BOOL": "boolean", "BYTES": "size", "DURATION_S": "duration", "STRINGS": "strings",
-              "RAW": "object or array", "TLS": "[TLS](#tls)"}
+              "RAW": "object or array", "TLS": "[TLS](#tls)", "TAGS": "[tags](#tag)", "RECORDS": "[records](#record)",
+              "SERIAL": "[section](#rtu)", "LOOP": "[section](#loop)"}
 SYNTAX_NAMES = {"CONF_TOPIC_NAME": "topic", "CONF_TOPIC_FILTER": "topic filter", "CONF_URL": "URL"}
 # Sections that a connector reads from one of its own keys: the connector types and that key.
 NESTED_SECTIONS = {
@@ -211,7 +213,7 @@ def type_text(kind, narrowing):
     text = SYNTAX_NAMES.get(members.get("syntax", ""), TYPE_NAMES.get(kind, kind.lower()))
     if "one_of" in members and kind != "RAW":
         text = ", ".join(f"`{word}`" for word in members["one_of"].split()) + (" or a placeholder" if "or_placeholder" in members else "")
-    notes = [f"at most {members['at_most']}"] if "at_most" in members else []
+    notes = [f"{bound.replace('_', ' ')} {members[bound]}" for bound in ("at_least", "at_most") if bound in members]
     notes += ["required"] if "required" in members else []
     notes += ["with `{} = {}`".format(*members["when"].replace(" ", " | ").split("="))] if "when" in members else []
     return "; ".join([text, *notes])
@@ -272,6 +274,33 @@ def connectors_page(sources, problems):
     problems += [f"the settings section {tag} belongs to no connector type; add it to NESTED_SECTIONS in tests/reference_docs.py"
                  for tag in sorted(unused)]
     return page
+
+
+# ---- devices ----
+
+DEVICE_ROWS = "bridge/devices/rows.h"
+# The lists of rows: the heading of each, and its place in the settings.
+DEVICE_SECTIONS = {"DEVICE_ROWS": ("Device", "devices.NAME"), "SERIAL_ROWS": ("rtu", "devices.NAME.rtu"), "TAG_ROWS": ("Tag", "devices.NAME.tags.NAME"),
+                   "LOOP_ROWS": ("loop", "devices.NAME.tags.NAME.loop"), "RECORD_ROWS": ("Record", "devices.NAME.records.NAME")}
+DEVICES_HEAD = """# Device reference
+
+This page is generated from the source by `./dev docs`; do not edit it. [Devices](../connect/devices.md) has examples.
+A duration has a unit, and is from 10ms to 24h. The keys of a tag are also the columns of a `tags_file`.
+"""
+
+
+def device_rows(code: str) -> dict[str, list[tuple[str, ...]]]:
+    """Maps each list of DEVICE_ROWS to its rows, as parameter_sections() has them."""
+    macros = dict(re.findall(r"^#define (\w+_ROWS)\(F\)(.*)$", code.replace("\\\n", " "), re.MULTILINE))
+    lists = {name: PARAMETER.findall(rows) for name, rows in macros.items()}
+    if any(len(lists[name]) != len(re.findall(r"\bF\(", re.sub(STRING, "", rows))) for name, rows in macros.items()):
+        sys.exit(f"{DEVICE_ROWS}: a row is not F(KIND, key, literal, IS(...), literal)")
+    return lists
+
+
+def devices_page(sources: dict[str, str]) -> str:
+    lists = device_rows(sources[DEVICE_ROWS])
+    return DEVICES_HEAD + "".join(parameter_table("## {}\n\n`{}`".format(*DEVICE_SECTIONS[name]), rows) for name, rows in lists.items())
 
 
 # ---- ctl ----
@@ -404,11 +433,31 @@ def alarms_page(root):
                                  for names, severity, advice in alarm_rows(root))
 
 
+ALARM_NAMES_HEAD = """#pragma once
+/*
+ * alarm_names.h - a macro for each kind of alarm, so that the compiler checks its name. `./dev docs` makes this file from alarms.def.
+ *
+ *      alarm_activate(ALARM_DISK_STALLED, ...);
+ *      snprintf(name, sizeof(name), ALARM_CLUSTER_NODE_DOWN "/%s", node);
+ *
+ * Include it only in .c files, since each new alarm compiles them again.
+ */
+
+/* clang-format off */
+"""
+
+
+def alarm_names_header(root: Path) -> str:
+    kinds = sorted({re.split("[/:]", name)[0] for names, _, _ in alarm_rows(root) for name in names.split()})
+    return ALARM_NAMES_HEAD + "".join(f'#define ALARM_{kind.upper()} "{kind}"\n' for kind in kinds)
+
+
 def current_pages(root, sources):
     """Returns what each page should contain, and the problems that regenerating does not solve."""
     problems = []
     pages = {"docs/reference/connectors.md": connectors_page(sources, problems), "docs/reference/alarms.md": alarms_page(root),
              "docs/reference/ctl.md": ctl_page(sources, problems), "docs/reference/metrics.md": metrics_page(root, sources),
+             "docs/reference/devices.md": devices_page(sources), "broker/lib/base/alarm_names.h": alarm_names_header(root),
              RULES_FILE: rules_file((root / RULES_FILE).read_text(), alarm_rows(root))}
     for page, tables in (("docs/reference/log-events.md", log_events(sources, problems)),
                          ("docs/reference/sql-functions.md", sql_functions(sources))):
@@ -452,7 +501,8 @@ def main():
         return self_test()
     if sys.argv[1:] == ["--write"]:
         for page, text in current_pages(ROOT, read_sources(ROOT))[0].items():
-            (ROOT / page).write_text(text)
+            if not (ROOT / page).exists() or (ROOT / page).read_text() != text:    # a header that is touched is compiled again
+                (ROOT / page).write_text(text)
     found = offences(ROOT)
     print("\n".join(found or ["docs/reference is up to date"]))
     return 1 if found else 0

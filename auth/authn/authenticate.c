@@ -16,6 +16,7 @@
 #include "auth/services.h"
 #include "auth/x509/revocation.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/alarm_names.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/base/text_file.h"
@@ -88,7 +89,7 @@ void auth_start(struct conf *conf)
     revocation_start(conf);
     psk_load(conf);
     (void)alarm_deactivate(CHAINS_ALARM);
-    (void)alarm_deactivate(USER_FILE_ALARM);
+    (void)alarm_deactivate(ALARM_USERS_FILE_MISSING);
     if (!has_authenticators(conf)) {
         put_in_force(NULL);
         return;

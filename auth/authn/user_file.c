@@ -9,6 +9,7 @@
 #include "auth/authn/user_file_history.h"
 #include "auth/authn/user_store.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/alarm_names.h"
 #include "broker/lib/base/csv.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/text/spreadsheet.h"
@@ -334,7 +335,7 @@ static void report_file_is_gone(const struct authn_place *place, const char *pat
               "hint=\"restore it; or import its users, and set bootstrap_file to the empty string\"",
               path);
     if (!place->is_trial)
-        (void)alarm_activate(USER_FILE_ALARM, json_pack("{s:s}", "chain", place->group),
+        (void)alarm_activate(ALARM_USERS_FILE_MISSING, json_pack("{s:s}", "chain", place->group),
                              "%s is gone, and its users are not stored", path);
 }
 

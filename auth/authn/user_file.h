@@ -42,8 +42,6 @@ struct user_store;
 typedef bool user_file_add_fn(const struct conf_authenticator *a, const struct user_file_row *row,
                               struct user_store *read);
 
-#define USER_FILE_ALARM "users_file_missing" /* raised by user_file_bootstrap() */
-
 /* Reads the bootstrap_file of an authenticator into `users`, and logs each row that is left out. If the file of the users in
  * force is missing or unusable, they stay, and only a trial fails. Another missing file is logged, and fails a trial if it
  * would replace users. Thread: main. */

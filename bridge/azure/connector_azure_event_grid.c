@@ -23,7 +23,7 @@ enum { PACKET_MAX = 512 * 1024, TOPIC_MAX = 256, KEEPALIVE_MAX_MS = 1160000 };
     F(STRING,     username, "",           NULL, "With X.509: the client's authentication name.")                       \
     F(SECRET,     password, "",           NULL, "Only for a namespace with webhook authentication.")                   \
     ENTRA_ROW(F)                                                                                                       \
-    F(STRING,     clientid_prefix, "",    NULL, "Prefix of generated client IDs, which are the session names.")        \
+    F(STRING,     clientid_prefix, "",    IS(.scope = CONF_PER_NODE), "Prefix of generated client IDs, which are the session names.")        \
     F(RAW,        static_clientids, NULL, NULL, "As in the mqtt connector. With one ID per node, all actions and sources share one session.") \
     F(BOOL,       clean_start, "true",    NULL, "Unless this is written, a source keeps its session on the server, except in the legacy profile.") \
     F(DURATION_S, keepalive, "160s",      NULL, "Keep alive, from 1s to 1160s. An idle connection is pinged after half of it.") \

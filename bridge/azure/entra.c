@@ -21,19 +21,19 @@
 #define SETTINGS(F)                                                                                                     \
     F(STRING,   method, "",               IS(.required = true, .one_of = "client_secret certificate workload_identity managed_identity azure_arc"), "client_secret, certificate, workload_identity, managed_identity or azure_arc. Required.") \
     F(STRING,   tenant_id, "",            NULL, "Directory (tenant) ID. workload_identity: empty means $AZURE_TENANT_ID.") \
-    F(STRING,   client_id, "",            NULL, "Application (client) ID. workload_identity: empty means $AZURE_CLIENT_ID. managed_identity: empty means the system-assigned identity.") \
+    F(STRING,   client_id, "",            IS(.scope = CONF_PER_NODE), "Application (client) ID. workload_identity: empty means $AZURE_CLIENT_ID. managed_identity: empty means the system-assigned identity.") \
     F(SECRET,   client_secret, "",        IS(.when = "method=client_secret", .required = true), "client_secret: the secret's value.")                                   \
-    F(STRING,   certfile, "",             IS(.when = "method=certificate", .required = true), "certificate: PEM file of the application's RSA certificate.")          \
-    F(STRING,   keyfile, "",              IS(.when = "method=certificate"), "certificate: PEM file of its private key. Empty: certfile has the key.") \
+    F(STRING,   certfile, "",             IS(.file = CONF_FILE_CHAIN, .scope = CONF_PER_NODE, .when = "method=certificate", .required = true), "certificate: PEM file of the application's RSA certificate.")          \
+    F(STRING,   keyfile, "",              IS(.file = CONF_FILE_KEY, .scope = CONF_PER_NODE, .when = "method=certificate"), "certificate: PEM file of its private key. Empty: certfile has the key.") \
     F(SECRET,   password, "",             IS(.when = "method=certificate"), "certificate: password of an encrypted key.")                           \
-    F(STRING,   federated_token_file, "", IS(.when = "method=workload_identity"), "workload_identity: file of the service account token. Empty: $AZURE_FEDERATED_TOKEN_FILE.") \
+    F(STRING,   federated_token_file, "", IS(.file = CONF_FILE_OTHER, .scope = CONF_PER_NODE, .when = "method=workload_identity"), "workload_identity: file of the service account token. Empty: $AZURE_FEDERATED_TOKEN_FILE.") \
     F(STRING,   authority_host, "",       IS(.syntax = CONF_URL), "URL of the token service. Empty: https://login.microsoftonline.com, or for workload_identity $AZURE_AUTHORITY_HOST.") \
     F(STRING,   managed_identity_endpoint, "http://169.254.169.254", IS(.when = "method=managed_identity", .syntax = CONF_URL), "managed_identity: URL of the instance metadata service. It is never reached through a proxy.") \
     F(STRING,   arc_endpoint, "",         IS(.when = "method=azure_arc", .syntax = CONF_URL), "azure_arc: token URL of the agent, on a loopback address. Empty: $IDENTITY_ENDPOINT.") \
-    F(STRING,   arc_key_dir, "/var/opt/azcmagent/tokens", IS(.when = "method=azure_arc"), "azure_arc: folder of the agent's key files. No file elsewhere is read.") \
+    F(STRING,   arc_key_dir, "/var/opt/azcmagent/tokens", IS(.file = CONF_FILE_OTHER, .scope = CONF_PER_NODE, .when = "method=azure_arc"), "azure_arc: folder of the agent's key files. No file elsewhere is read.") \
     F(STRING,   audience, "",             NULL, "Audience of the tokens, for sovereign clouds and Private Link. Empty: that of the service.") \
     F(DURATION, timeout, "10s",           NULL, "Timeout of a token request.")                                          \
-    F(SECRET,   proxy, "",                NULL, "Proxy for the token service. Empty: that of the connector. none: a direct connection.") \
+    F(SECRET,   proxy, "",                IS(.secrecy = CONF_SHOWN_PROXY), "Proxy for the token service. Empty: that of the connector. none: a direct connection.") \
     F(TLS,      ssl, NULL,                NULL, "TLS towards the token service, whose certificate is always verified. Without it, the connector's cacertfile applies.")
 /* clang-format on */
 CONF_SECTION(entra_settings, SETTINGS)

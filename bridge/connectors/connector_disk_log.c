@@ -20,7 +20,8 @@
 #include "broker/lib/client/server.h"
 
 #define SERVER(F)                                                                             \
-    F(STRING, filepath, "",          IS(.required = true), "File path. Rotated files get the suffixes .1, .2 ...")   \
+    F(STRING, filepath, "", IS(.file = CONF_FILE_OTHER, .scope = CONF_PER_NODE, .required = true),        \
+      "File path. Rotated files get the suffixes .1, .2 ...")                                             \
     F(BYTES,  max_file_size, "10MB", NULL, "Size at which the file is rotated.")              \
     F(RAW, rotation, NULL, NULL, "Accepted for EMQX's rotation by time; files are rotated by size only.") \
     F(UINT, max_file_number, "10", NULL,                                                                  \

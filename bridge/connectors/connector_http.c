@@ -21,7 +21,8 @@ enum { HEADERS_MAX = 64 + OWN_HEADERS, ANSWER_MAX = 64 * 1024 };
 #define SERVER(F)                                                                              \
     F(STRING, url, "", IS(.required = true, .syntax = CONF_URL),                                \
       "http(s)://HOST[:PORT][/PATH]; PATH may have placeholders.")                              \
-    F(RAW,      headers, NULL,                IS(.is_collection = true), "Headers of every request; values may have placeholders.") \
+    F(RAW, headers, NULL, IS(.secrecy = CONF_SECRET_HEADERS, .is_collection = true),            \
+      "Headers of every request; values may have placeholders.")                                \
     F(DURATION, connect_timeout, "15s",       NULL, "Connection timeout.")                     \
     F(UINT,     pool_size, "8",               NULL, "Number of connections.")                  \
     F(UINT,     enable_pipelining, "100",     NULL, "No effect.")                              \
@@ -36,9 +37,11 @@ enum { HEADERS_MAX = 64 + OWN_HEADERS, ANSWER_MAX = 64 * 1024 };
 CONF_SECTION(http_server, SERVER)
 
 #define ACTION(F)                                                                              \
-    F(STRING, path, "",                       NULL, "Goes behind url; may have placeholders, whose values are escaped except for slashes.") \
+    F(STRING, path, "", IS(.secrecy = CONF_SHOWN_PATH),                                                       \
+      "Goes behind url; may have placeholders, whose values are escaped except for slashes.")                 \
     F(STRING, method, "post",                 IS(.one_of = "post put patch get delete", .any_case = true), "Request method.")               \
-    F(RAW,    headers, NULL,                  IS(.is_collection = true), "Additional headers; values may have placeholders.") \
+    F(RAW, headers, NULL, IS(.secrecy = CONF_SECRET_HEADERS, .is_collection = true),                          \
+      "Additional headers; values may have placeholders.")                                                    \
     F(STRING, body, "${.}",                   NULL, "Body template; ${.} is the whole result as JSON.")  \
     F(UINT,   max_retries, "2",               NULL, "No effect: a record is retried until accepted or refused.")
 CONF_SECTION(http_action, ACTION)

@@ -10,7 +10,7 @@ CONF_SECTION_SCHEMA(mqtt_source, MQTT_SOURCE)
 /* clang-format off */
 #define STATIC_IDS(F) \
     F(STRING, node, "", NULL, "The node that uses these IDs. Not set: every node.") \
-    F(RAW, ids, NULL, IS(.required = true, .is_collection = true), "Client IDs: texts, or objects with clientid and optionally their own username and password.")
+    F(RAW, ids, NULL, IS(.scope = CONF_PER_NODE, .required = true, .is_collection = true), "Client IDs: texts, or objects with clientid and optionally their own username and password.")
 CONF_SECTION(mqtt_static_ids, STATIC_IDS)
 CONF_RAW_FIELDS(any, static_clientids[], mqtt_static_ids)
 

@@ -11,7 +11,7 @@
 #define MQTT_SERVER(F)                                                                                                 \
     F(STRING,     server, "127.0.0.1:1883", NULL, "HOST[:PORT], mqtt[s]://HOST[:PORT], or ws[s]://HOST[:PORT][/PATH] for WebSocket. A scheme decides about TLS. The default PATH is /mqtt.") \
     F(STRINGS,    failover_servers, "",     NULL, "Further servers, tried in order when server cannot be used.")       \
-    F(STRING,     clientid_prefix, "",      NULL, "Prefix of generated client IDs.")                                   \
+    F(STRING,     clientid_prefix, "",      IS(.scope = CONF_PER_NODE), "Prefix of generated client IDs.")                                   \
     F(RAW,        static_clientids, NULL,   NULL, "[{ node, ids }]: the client IDs of each node, in place of pool_size. An entry without node is for every node. The IDs are dealt out to the connector's actions and sources; if there are too few, they share connections.") \
     F(STRING,     proto_ver, "v4",          IS(.one_of = "v3 v4 v5", .means = "3=v3 4=v4 5=v5 3.1.1=v4 v3.1.1=v4 5.0=v5 v5.0=v5"), "v3, v4 or v5.")                                                     \
     F(BOOL,       bridge_mode, "false",     NULL, "Sets the bridge bit in CONNECT, if the server accepts it.")         \

@@ -16,7 +16,7 @@ enum { ANSWER_MAX = 64 * 1024, HOLDS_S = 300 };    /* a token of which nobody sa
       "Only client_credentials is supported.")                                                                       \
     F(STRING,   endpoint_uri, "",                  IS(.syntax = CONF_URL, .alternative = "endpoint"), "URL of the token endpoint.")                    \
     F(STRING, token_endpoint, "", IS(.syntax = CONF_URL, .alternative = "endpoint"), "EMQX's name of endpoint_uri.") \
-    F(STRING,   client_id, "",                     NULL, "OAuth 2.0 client ID.")                          \
+    F(STRING,   client_id, "",                     IS(.scope = CONF_PER_NODE), "OAuth 2.0 client ID.")                          \
     F(SECRET,   client_secret, "",                 NULL, "Client secret; file://PATH reads it from a file.") \
     F(STRING,   scope, "",                         NULL, "Scope of the token.")                           \
     F(DURATION, timeout, "10s",                    NULL, "Timeout of a token request.")                  \

@@ -13,7 +13,7 @@
  * raises alarms. A driver process has no log: its failures reach the broker's log through device_offline().
  *
  * To add a driver, define `const struct driver driver_NAME` in bridge/devices/FOLDER/driver_NAME.c. The build finds it by
- * that file name. Its keys are rows of model/keys.c. A driver that polls uses poller.h, which implements run().
+ * that file name. Its keys are rows of rows.h. A driver that polls uses poller.h, which implements run().
  *
  * Ownership  a device belongs to the host, and is valid until run() returns or close() is called. A device whose own keys
  *            change is stopped and started as a new one; changed tags come as REQUEST_CHANGE. Arguments are copied unless a function says otherwise.

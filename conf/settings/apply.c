@@ -166,7 +166,7 @@ static void check_raw(struct conf_apply *a, const struct conf_schema *s, const s
                       const struct conf_value *v)
 {
     bool                      is_list = false;
-    const struct conf_schema *fields = conf_raw_fields_of(s, row, &is_list);
+    const struct conf_schema *fields = row->type.is_by_name ? NULL : conf_raw_fields_of(s, row, &is_list);
 
     if (row->type.is_collection && conf_value_is_scalar(v) && !is_empty(v)) {
         note_wrong_guard(a, row);

@@ -123,8 +123,8 @@ MUST_USE bool conf_listener_parse(const char *id, enum conf_listener_type *type,
 #endif
 
 #define FIELD(name, TYPE, dflt, min, max, applies, text) CONF_HAS_TEXT(name, text); CONF_C_##TYPE name CONF_FIELD_MARK;
-#define CHOICE(name, tag, dflt, applies, text)           CONF_HAS_TEXT(name, text); enum tag name CONF_FIELD_MARK;
-#define CHILD(name, tag, text)                           CONF_HAS_TEXT(name, text); struct conf_##tag name;
+#define CHOICE(name, tag, dflt, applies, text, ...)      CONF_HAS_TEXT(name, text); enum tag name CONF_FIELD_MARK;
+#define CHILD(name, tag, text, ...)                      CONF_HAS_TEXT(name, text); struct conf_##tag name;
 #define CHILD_AS(field, name, tag, text)                 CHILD(field, tag, text)
 #define LIST(name, tag, applies, text) \
     CONF_HAS_TEXT(name, text);         \

@@ -33,9 +33,11 @@
 #define AT(name_) .offset = offsetof(self, name_)
 #define FIELD(name_, TYPE, dflt_, min_, max_, applies_, text_) \
     ROW(name_, TYPE, AT(name_), .dflt = dflt_, .min = min_, .max = max_, .applies = applies_, .text = text_)
-#define CHOICE(name_, tag, dflt_, applies_, text_) \
-    ROW(name_, CHOICE, AT(name_), .dflt = dflt_, .applies = applies_, .words = tag##_words, .text = text_)
-#define CHILD(name_, tag, text_) ROW(name_, CHILD, AT(name_), .sub = schema_##tag, .text = text_)
+#define CHOICE(name_, tag, dflt_, applies_, text_, ...)                                                    \
+    ROW(name_, CHOICE, AT(name_), .dflt = dflt_, .applies = applies_, .words = tag##_words, .text = text_, \
+        .type = { __VA_ARGS__ })
+#define CHILD(name_, tag, text_, ...) \
+    ROW(name_, CHILD, AT(name_), .sub = schema_##tag, .text = text_, .type = { __VA_ARGS__ })
 /* A key that C keeps for itself. */
 #define CHILD_AS(field_, name_, tag, text_) ROW(name_, CHILD, AT(field_), .sub = schema_##tag, .text = text_)
 #define ELEMENTS(name_, kind_, tag, applies_, text_)                                                           \
@@ -96,6 +98,11 @@ const struct conf_schema *conf_schema_tls_client(void)
 bool conf_row_is_setting(const struct conf_row *row)
 {
     return row->kind < CONF_KIND_KEY;
+}
+
+enum conf_secrecy conf_row_secrecy(const struct conf_row *row)
+{
+    return row->kind == CONF_KIND_SECRET && row->type.secrecy == CONF_SHOWN ? CONF_SECRET : row->type.secrecy;
 }
 
 bool conf_row_is_auto_limit(const struct conf_row *row)

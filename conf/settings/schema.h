@@ -4,6 +4,7 @@
  * documentation walk. Private to conf/, and for those who declare rows of their own (section.h).
  */
 #include "conf/settings/conf.h"
+#include "conf/settings/secrets/secret.h"
 
 enum conf_kind {
     CONF_KIND_BOOL,
@@ -53,6 +54,22 @@ enum conf_syntax {
     CONF_EXPRESSION, /* variform.h */
 };
 
+/* What is in the file that a setting names. */
+enum conf_file : uint8_t {
+    CONF_NO_FILE,
+    /* These three may also be PEM text, or a secret in a vault. */
+    CONF_FILE_CHAIN,
+    CONF_FILE_KEY,
+    CONF_FILE_CA,
+    CONF_FILE_PUBLIC, /* CRLs or a public key. As with a CA file, naming it needs no scope `system`. */
+    CONF_FILE_TAGS,
+    CONF_FILE_ACCESS_RULES,
+    CONF_FILE_OTHER, /* also a folder, or a file that the node writes */
+};
+
+/* Whether the nodes of a cluster must agree on a value. For a file it is about the content, since any path is a node's own. */
+enum conf_scope : uint8_t { CONF_AS_SECTION, CONF_PER_NODE, CONF_ALL_NODES };
+
 /* Narrows what a row's kind accepts; a value that does not fit is CONF_INVALID. All zero accepts everything. It applies to each
  * item of STRINGS and to each text inside RAW. Lists of words are separated by spaces. */
 struct conf_type {
@@ -63,6 +80,7 @@ struct conf_type {
     const char      *alternative;  /* rows with the same name here exclude each other */
     const char      *keys;         /* RAW: the keys that the object may have */
     enum conf_syntax syntax;
+    uint32_t         at_least;        /* UINT of a device */
     uint32_t         at_most;         /* UINT; 0: no limit */
     bool             any_case;        /* of one_of */
     bool             or_placeholder;  /* in place of one_of */
@@ -71,10 +89,21 @@ struct conf_type {
     bool             is_collection;   /* RAW: an object or an array, whatever is in it */
     bool             has_other_forms; /* RAW: what has not the shape of its CONF_RAW_FIELDS is left to the reader */
     bool             is_guard;        /* a wrong value closes the entry: conf_closing_key() */
+    bool             is_by_name;      /* RAW: sections of its CONF_RAW_FIELDS by name, which its reader checks */
+    bool             is_by_type;      /* RAW: entries by type and name, with the rows of conf_set_entry_rows() */
+
+    /* What the setting is. place.h finds this for a path. */
+    enum conf_file    file;
+    enum conf_scope   scope;
+    enum conf_secrecy secrecy;          /* where the kind does not say it: conf_row_secrecy() */
+    bool              is_watched;       /* the node reads the file again when it changes */
+    bool              is_fixed;         /* it cannot change on an existing store */
+    bool              applies_in_place; /* of a device: a reload changes it without starting its tag or device again */
 };
 
-/* In a row, in place of `max`: IS(.one_of = "none gzip"). */
-#define IS(...) NULL, .type = { __VA_ARGS__ }
+/* In a row, in place of `max`: IS(.one_of = "none gzip"). CHILD and CHOICE take the members behind their text. */
+#define IS(...)            NULL, .type = { __VA_ARGS__ }
+#define IS_UP_TO(max, ...) max, .type = { __VA_ARGS__ }
 
 struct conf_schema;
 typedef const struct conf_schema *conf_schema_fn(void);
@@ -107,6 +136,7 @@ const struct conf_row *conf_schema_find(const struct conf_schema *s, struct view
 bool conf_row_is_setting(const struct conf_row *row);
 /* Whether the setting is only accepted for compatibility: its text begins with "No effect". */
 bool conf_row_has_no_effect(const struct conf_row *row);
+enum conf_secrecy conf_row_secrecy(const struct conf_row *row);
 /* Whether the row takes "auto" besides 0: CONF_AUTO_LIMIT. */
 bool conf_row_is_auto_limit(const struct conf_row *row);
 /* Whether a listener of this type has the row. */

@@ -66,21 +66,21 @@ conf_schema_fn conf_republish_schema; /* `args` of the built-in action */
         static const struct conf_schema schema = { #tag, rows, ARRAY_LEN(rows), sizeof(self) }; \
         return &schema;                                                                         \
     }
-/* Makes the names of the SECRET rows known to secrets/secret.h. Before main(). */
-void conf_add_secret_rows(const struct conf_schema *s);
-#define CONF_SECTION_SECRETS(tag)                                       \
-    __attribute__((constructor)) static void add_secrets_of_##tag(void) \
+/* Makes the secrets and files known to conf_row_named() of place.h. Before main(). */
+void conf_add_named_rows(const struct conf_schema *s);
+#define CONF_SECTION_NAMES(tag)                                         \
+    __attribute__((constructor)) static void add_names_of_##tag(void)   \
     {                                                                   \
-        conf_add_secret_rows(tag##_schema());                           \
+        conf_add_named_rows(tag##_schema());                            \
     }
 #define CONF_SECTION(tag, ROWS)                            \
     struct tag {                                           \
         ROWS(CONF_SECTION_FIELD)                           \
     };                                                     \
-    static const struct conf_schema *tag##_schema(void) CONF_SECTION_BODY(tag, ROWS) CONF_SECTION_SECRETS(tag)
+    static const struct conf_schema *tag##_schema(void) CONF_SECTION_BODY(tag, ROWS) CONF_SECTION_NAMES(tag)
 /* The schema alone, of a struct that a header has. */
 #define CONF_SECTION_SCHEMA(tag, ROWS)           \
-    const struct conf_schema *tag##_schema(void) CONF_SECTION_BODY(tag, ROWS) CONF_SECTION_SECRETS(tag)
+    const struct conf_schema *tag##_schema(void) CONF_SECTION_BODY(tag, ROWS) CONF_SECTION_NAMES(tag)
 
 /* Says that the RAW row `row` of the section `owner` has the fields of the section `tag`, for checks and the JSON Schema.
  * The owner `any` stands for every section, and `row[]` for the items of a list. */

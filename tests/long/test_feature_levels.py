@@ -3,14 +3,15 @@ import json
 import re
 import subprocess
 
+from reference_docs import DEVICE_ROWS, DEVICE_SECTIONS, device_rows
 from support.nodes.api import Api
 from support.nodes.broker import ROOT, Broker
 from support.nodes.releases import LAST_COMMIT, LAST_LEVEL, previous_program
 
 TABLE = ROOT / "broker/admin/settings/levels.def"
 READ_ONLY = ("node", "cluster")    # no change is stored there
-DEVICE_KEYS = "bridge/devices/model/keys.c"
-DEVICE_SECTIONS = {"record": "devices.*.records.*", "device": "devices.*", "serial": "devices.*.rtu", "tag": "devices.*.tags.*", "loop": "devices.*.tags.*.loop"}
+RELEASED_KEYS = "bridge/devices/model/keys.c"
+RELEASED_SECTIONS = {"record": "devices.*.records.*", "device": "devices.*", "serial": "devices.*.rtu", "tag": "devices.*.tags.*", "loop": "devices.*.tags.*.loop"}
 
 
 def members_of(schema):
@@ -63,22 +64,23 @@ def test_what_a_release_lacks_needs_a_higher_level():
     assert not missing, f"add to {TABLE.name}:\n" + "\n".join(missing)
 
 
-def device_keys(source):
-    """{key: its keywords}, from the tables in the source, because devices have no schema."""
+def released_device_keys(source):
+    """{key: its keywords}, from the source of 0.8.0, whose devices have no schema. From 0.9.0 on, the test above covers them."""
     keys = {}
     for table, rows in re.findall(r"struct key (\w+)_rows\[\] = \{\n(.*?)\n\};", source, re.S):
         for name, rest in re.findall(r'^ *\{ (?:KEY\(\w+, |"|\.name = ")(\w+)(.*)', rows, re.M):
-            keys[f"{DEVICE_SECTIONS[table]}.{name}"] = "".join(re.findall(r'\.words = "(.*?)"', rest)).split()
+            keys[f"{RELEASED_SECTIONS[table]}.{name}"] = "".join(re.findall(r'\.words = "(.*?)"', rest)).split()
     assert "odd" in keys["devices.*.rtu.parity"]
     return keys
 
 
 def test_device_keys_that_a_release_lacks_need_a_higher_level():
-    old = device_keys(subprocess.check_output(["git", "-C", ROOT, "show", f"{LAST_COMMIT}:{DEVICE_KEYS}"], text=True, timeout=60))
-    new = device_keys((ROOT / DEVICE_KEYS).read_text())
+    old = released_device_keys(subprocess.check_output(["git", "-C", ROOT, "show", f"{LAST_COMMIT}:{RELEASED_KEYS}"], text=True, timeout=60))
+    new = {f"{DEVICE_SECTIONS[name][1].replace('NAME', '*')}.{key}": "".join(re.findall(r'\.one_of = "(.*?)"', narrowing)).split()
+           for name, rows in device_rows((ROOT / DEVICE_ROWS).read_text()).items() for _, key, _, narrowing, _ in rows}
     rows = "".join(row for level, row in re.findall(r"^\w+\((\d+), (.*)", TABLE.read_text(), re.M) if int(level) > LAST_LEVEL)
     wanted = [f'"{key}"' for key in new if key not in old]
-    wanted += [f'"{key}", "{word}"' for key in old for word in new[key] if word not in old[key]]
+    wanted += [f'"{key}", "{word}"' for key in old if old[key] for word in new[key] if word not in old[key]]
     assert [text for text in wanted if text not in rows] == []
 
 

@@ -25,8 +25,8 @@ enum { KEEPALIVE_MAX_MS = 1177000, LIFETIME_MIN_MS = 5000, IDENTITIES_MAX = 1000
     F(STRING, device_id, "",         NULL, "The device. With dps: its registration ID.")                               \
     F(STRING, module_id, "",         NULL, "A module of that device.")                                                 \
     F(SECRET, shared_access_key, "", NULL, "Its key. Without a key or certfile, the connector's policy, group_key or certificate_dir is used.") \
-    F(STRING, certfile, "",          NULL, "Its X.509 certificate.")                                                   \
-    F(STRING, keyfile, "",           NULL, "Private key of that certificate; the connector's ssl.password opens it.")  \
+    F(STRING, certfile, "",          IS(.file = CONF_FILE_CHAIN, .scope = CONF_PER_NODE), "Its X.509 certificate.")                                                   \
+    F(STRING, keyfile, "",           IS(.file = CONF_FILE_KEY, .scope = CONF_PER_NODE), "Private key of that certificate; the connector's ssl.password opens it.")  \
     F(STRING, node, "",              NULL, "Only this cluster node uses the entry. The first such entry is the node's own identity if the connector has no device_id.")
 /* clang-format on */
 CONF_SECTION(iot_hub_identity, IOT_HUB_IDENTITY)

@@ -23,7 +23,7 @@
     F(SECRET,     shared_access_key, "",      NULL, "Key of the connector's own identity, or of the policy.")          \
     F(STRING,     shared_access_key_name, "", NULL, "Shared access policy with the DeviceConnect permission. Its key signs for every identity.") \
     F(SECRET,     group_key, "",              NULL, "Key of a DPS enrollment group. Each device's key is derived from it.") \
-    F(STRING,     certificate_dir, "",        NULL, "Folder with DEVICE.pem and DEVICE.key for each X.509 identity.")  \
+    F(STRING,     certificate_dir, "",        IS(.file = CONF_FILE_OTHER, .scope = CONF_PER_NODE), "Folder with DEVICE.pem and DEVICE.key for each X.509 identity.")  \
     F(RAW,        identities, NULL,           NULL, "A list of further identities.")                                   \
     F(RAW,        dps, NULL,                  IS(.alternative = "hub"), "Asks the Device Provisioning Service for each device's hub.")     \
     F(DURATION,   token_lifetime, "1h",       NULL, "Lifetime of SAS tokens, from 5s to 365d. Each is renewed after 75 to 85 % of it.") \

@@ -1,47 +1,17 @@
 #pragma once
 /*
- * keys.h - the keys of a device and of a tag, as tables. The reader of the section, the reader of mainspring-modbus's file and
- * the transfer to a driver process all walk them.
+ * keys.h - the rows of rows.h as schemas, and their reader. It differs from conf_section_read() in that it refuses an unknown key or
+ * one of another driver, and leaves a field alone whose key is not set, so that a tag inherits.
  *
  * Threads    any.
  */
 #include "bridge/devices/settings.h"
+#include "conf/settings/schema.h"
 
-enum key_kind {
-    KEY_TEXT,     /* const char *; an empty text is NULL */
-    KEY_SECRET,   /* the same, after file:// or azurekv:// */
-    KEY_PATH,     /* the same, expanded */
-    KEY_WORD,     /* the same: one of `words`, as it is spelled there */
-    KEY_CHOICE,   /* int32_t: the position in `words` */
-    KEY_INTEGER,  /* int32_t from `least` to `most` */
-    KEY_DURATION, /* uint32_t */
-    KEY_NUMBER,   /* double */
-    KEY_BOOL,
-    KEY_TEXTS,   /* struct conf_strings */
-    KEY_SECTION, /* a pointer to the struct of `section`, or NULL */
-    KEY_OTHER,   /* the caller reads it */
-};
+conf_schema_fn device_schema, tag_schema, record_schema;
 
-struct key {
-    const char             *name;
-    enum key_kind           kind;
-    size_t                  offset;
-    const char             *drivers; /* that have the key, separated by spaces; NULL: all */
-    const char             *words;
-    int32_t                 least, most;
-    const struct key_table *section;
-    bool                    is_required;
-    bool                    applies_in_place; /* a reload changes it without starting its tag or device again */
-};
-
-struct key_table {
-    const struct key *keys;
-    size_t            count;
-    const void       *defaults;
-    size_t            size; /* of the struct */
-};
-
-extern const struct key_table device_keys, tag_keys, record_keys;
+/* The offset of a row that the caller of keys_read() reads. */
+constexpr size_t KEY_HAS_NO_FIELD = SIZE_MAX;
 
 struct key_reader {
     const struct conf  *conf;   /* NULL: paths and secrets are taken as they are written */
@@ -55,11 +25,34 @@ struct key_reader {
     unsigned            problems; /* so far; only the first twenty are reported */
 };
 
+/* Sets the fields whose rows have a default. */
+void keys_set_defaults(const struct conf_schema *table, void *out);
 /* Lays the keys of `object` over *out. `allowed` narrows the table to these keys; NULL: all of the driver's. */
-void keys_read(struct key_reader *r, const struct key_table *table, const struct conf_value *object,
+void keys_read(struct key_reader *r, const struct conf_schema *table, const struct conf_value *object,
                const char *allowed, void *out);
 /* Reports a problem of `key`, at its line in `object` if it is set there. */
 void keys_report(struct key_reader *r, const struct conf_value *object, const char *key, const char *fmt, ...)
     PRINTF_LIKE(4, 5);
 /* The position of a word in a list with spaces, without regard to letter case; -1: it is not there. */
 int words_position(const char *words, const char *word);
+
+/* Defines TAG_schema() for the rows of `struct TYPE`. */
+#define KEY_SCHEMA(tag, type, ROWS)                                                             \
+    const struct conf_schema *tag##_schema(void)                                                \
+    {                                                                                           \
+        typedef struct type             self;                                                   \
+        static const struct conf_row    rows[] = { ROWS(KEY_ROW) };                             \
+        static const struct conf_schema schema = { #tag, rows, ARRAY_LEN(rows), sizeof(self) }; \
+        return &schema;                                                                         \
+    }
+#define KEY_ROW(KIND, name_, dflt_, type_, text_) \
+    { .name = #name_, KEY_ROW_##KIND(name_), .dflt = dflt_, .max = type_, .text = text_ },
+#define KEY_ROW_AT(KIND, field) .kind = CONF_KIND_##KIND, .offset = offsetof(self, field)
+#define KEY_ROW_STRING(name)    KEY_ROW_AT(STRING, name)
+#define KEY_ROW_SECRET(name)    KEY_ROW_AT(SECRET, name)
+#define KEY_ROW_CHOICE(name)    KEY_ROW_AT(CHOICE, name)
+#define KEY_ROW_UINT(name)      KEY_ROW_AT(UINT, name)
+#define KEY_ROW_DURATION(name)  KEY_ROW_AT(DURATION, name##_ms)
+#define KEY_ROW_NUMBER(name)    KEY_ROW_AT(NUMBER, name)
+#define KEY_ROW_BOOL(name)      KEY_ROW_AT(BOOL, name)
+#define KEY_ROW_STRINGS(name)   KEY_ROW_AT(STRINGS, name)

@@ -89,11 +89,12 @@ static bool read_record(const struct record_reader *r, const char *name, struct 
 {
     unsigned before = r->keys->problems;
 
-    *out = *(const struct record_settings *)record_keys.defaults;
+    *out = (struct record_settings){};
+    keys_set_defaults(record_schema(), out);
     out->name = conf_arena_text(r->keys->arena, view_of(name));
     if (!*name || strlen(name) > RECORD_NAME_MAX || strpbrk(name, "/+#") || !utf8_valid(view_of(name), true))
         keys_report(r->keys, r->record, "", "a record's name has at most %d bytes, and no /, + or #", RECORD_NAME_MAX);
-    keys_read(r->keys, &record_keys, r->record, NULL, out);
+    keys_read(r->keys, record_schema(), r->record, NULL, out);
     if (r->keys->problems == before && (out->tags.count == 0 || out->tags.count > RECORD_TAGS_MAX))
         keys_report(r->keys, r->record, "tags", "must name 1 to %d tags", RECORD_TAGS_MAX);
     if (r->keys->problems == before)

@@ -17,9 +17,9 @@ enum { TAGS_MAX = 1000000, DEVICE_NAME_MAX = 100, DEVICE_TOPIC_MAX = 1024 };
 
 struct device_settings *device_settings_new(const char *name, const struct driver *driver)
 {
-    struct device_settings *s = mem_alloc(sizeof(*s));
+    struct device_settings *s = mem_zalloc(sizeof(*s));
 
-    memcpy(s, device_keys.defaults, sizeof(*s));
+    keys_set_defaults(device_schema(), s);
     conf_arena_init(&s->_arena);
     s->name = conf_arena_text(&s->_arena, view_of(name));
     s->driver = driver;
@@ -141,8 +141,9 @@ bool section_read_tag(struct key_reader *r, const struct device_settings *s, con
                       const struct conf_value *v, const char *allowed, struct tag *out)
 {
     unsigned   before = r->problems;
-    struct tag t = *(const struct tag *)tag_keys.defaults;
+    struct tag t = { .bit = -1, .min = -INFINITY, .max = INFINITY };
 
+    keys_set_defaults(tag_schema(), &t);
     t.name = conf_arena_text(r->arena, view_of(name));
     t.period_ms = s->period_ms;
     t.heartbeat_ms = s->heartbeat_ms;
@@ -151,7 +152,7 @@ bool section_read_tag(struct key_reader *r, const struct device_settings *s, con
     t.sub_device = s->sub_device;
     t.write_function = s->write_function;
     t.local = s->local;
-    keys_read(r, &tag_keys, v, allowed, &t);
+    keys_read(r, tag_schema(), v, allowed, &t);
     t.address = t.address ? t.address : "";
     if (v->type == CONF_V_OBJECT)
         check_tag(r, s, v, &t);
@@ -470,7 +471,7 @@ static struct device_settings *read_device(struct key_reader *r, const char *nam
     s = device_settings_new(name, driver);
     r->arena = &s->_arena;
     r->driver = driver->name;
-    keys_read(r, &device_keys, v, NULL, s);
+    keys_read(r, device_schema(), v, NULL, s);
     if (strcmp(s->security_policy, "None") == 0 && !conf_value_get(v, VIEW("security_mode")))
         s->security_mode = "none";
     if (s->topic && (!is_topic(s->topic) || *s->topic == '$' || s->topic[strlen(s->topic) - 1] == '/'))

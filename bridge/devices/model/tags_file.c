@@ -10,11 +10,11 @@ enum { COLUMNS_MAX = 48, COLUMN_NAME_MAX = 32 };
 struct columns {
     char        text[COLUMNS_MAX][COLUMN_NAME_MAX];
     const char *names[COLUMNS_MAX]; /* "name" first; a section's keys as "loop.low" */
-    enum key_kind kinds[COLUMNS_MAX];
+    enum conf_kind kinds[COLUMNS_MAX];
     size_t      count;
 };
 
-static void add_column(struct columns *c, const char *key, const char *inner, enum key_kind kind)
+static void add_column(struct columns *c, const char *key, const char *inner, enum conf_kind kind)
 {
     assert(c->count < COLUMNS_MAX);
     (void)snprintf(c->text[c->count], COLUMN_NAME_MAX, "%s%s%s", key, *inner ? "." : "", inner);
@@ -25,12 +25,12 @@ static void add_column(struct columns *c, const char *key, const char *inner, en
 static void list_columns(struct columns *c)
 {
     c->count = 0;
-    add_column(c, "name", "", KEY_TEXT);
-    for (const struct key *k = tag_keys.keys; k < tag_keys.keys + tag_keys.count; k++) {
-        if (!k->section)
+    add_column(c, "name", "", CONF_KIND_STRING);
+    for (const struct conf_row *k = tag_schema()->rows; k < tag_schema()->rows + tag_schema()->count; k++) {
+        if (!k->sub)
             add_column(c, k->name, "", k->kind);
-        for (size_t i = 0; k->section && i < k->section->count; i++)
-            add_column(c, k->name, k->section->keys[i].name, k->section->keys[i].kind);
+        for (size_t i = 0; k->sub && i < k->sub()->count; i++)
+            add_column(c, k->name, k->sub()->rows[i].name, k->sub()->rows[i].kind);
     }
 }
 
@@ -97,7 +97,7 @@ static bool has_safe_columns(struct source *s, const struct text_file *file, con
 }
 
 /* The cell as it would be written in the section. NULL: it is no number, and *wrong says why. */
-static const char *text_of_cell(const struct source *s, enum key_kind kind, struct view cell, struct conf_arena *arena,
+static const char *text_of_cell(const struct source *s, enum conf_kind kind, struct view cell, struct conf_arena *arena,
                                 const char **wrong)
 {
     char number[SPREADSHEET_NUMBER_MAX];
@@ -105,9 +105,9 @@ static const char *text_of_cell(const struct source *s, enum key_kind kind, stru
 
     if (view_starts_with(cell, VIEW("'")) && needs_apostrophe(cell))
         cell = view_skip(cell, 1);
-    if (kind == KEY_BOOL && spreadsheet_read_flag(cell, &flag))
+    if (kind == CONF_KIND_BOOL && spreadsheet_read_flag(cell, &flag))
         return flag ? "true" : "false";
-    if (kind != KEY_NUMBER && kind != KEY_INTEGER)
+    if (kind != CONF_KIND_NUMBER && kind != CONF_KIND_UINT)
         return conf_arena_text(arena, cell);
     *wrong = spreadsheet_spell_number(cell, s->decimal_mark, number);
     return *wrong ? NULL : conf_arena_text(arena, view_of(number));
@@ -122,7 +122,7 @@ static void pass_row(const struct source *s, unsigned line, const struct columns
 
     conf_arena_init(&scratch);
     tag = conf_value_new(&scratch, CONF_V_OBJECT, s->path, line);
-    tag_name = text_of_cell(s, KEY_TEXT, cells[0], &scratch, &wrong);
+    tag_name = text_of_cell(s, CONF_KIND_STRING, cells[0], &scratch, &wrong);
     for (size_t i = 1; i < c->count && !wrong; i++) {
         struct view name = view_of(c->names[i]);
         size_t      dot = view_find(name, '.');

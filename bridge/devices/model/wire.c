@@ -219,57 +219,63 @@ static char *read_text(struct cursor *c, struct conf_arena *arena)
     return size ? conf_arena_text(arena, read_bytes(c, size - 1)) : NULL;
 }
 
-static size_t plain_size(enum key_kind kind)
+static size_t plain_size(enum conf_kind kind)
 {
-    return kind == KEY_NUMBER ? sizeof(double) : kind == KEY_BOOL ? sizeof(bool) : sizeof(int32_t);
+    return kind == CONF_KIND_NUMBER ? sizeof(double) : kind == CONF_KIND_BOOL ? sizeof(bool) : sizeof(int32_t);
 }
 
-static void put_keys(struct buffer *out, const struct key_table *table, const void *object, bool is_identity)
+static void put_keys(struct buffer *out, const struct conf_schema *table, const void *object, bool is_identity)
 {
-    for (const struct key *k = table->keys; k < table->keys + table->count; k++) {
-        const void                *field = (const char *)object + k->offset;
-        const struct conf_strings *texts = field;
+    for (const struct conf_row *k = table->rows; k < table->rows + table->count; k++) {
+        const void *field;
 
-        if (is_identity && k->applies_in_place)
+        if (k->offset == KEY_HAS_NO_FIELD || (is_identity && k->type.applies_in_place))
             continue;
-        if (k->kind <= KEY_WORD) {
+        field = (const char *)object + k->offset;
+        if (k->kind == CONF_KIND_STRING || k->kind == CONF_KIND_SECRET) {
             put_text(out, *(const char *const *)field);
-        } else if (k->kind <= KEY_BOOL) {
-            buffer_append(out, field, plain_size(k->kind));
-        } else if (k->kind == KEY_TEXTS) {
+        } else if (k->kind == CONF_KIND_STRINGS) {
+            const struct conf_strings *texts = field;
+
             put_le_varint(out, texts->count);
             for (size_t i = 0; i < texts->count; i++)
                 put_text(out, texts->items[i]);
-        } else if (k->kind == KEY_SECTION) {
+        } else if (k->kind == CONF_KIND_CHILD) {
             const void *section = *(const void *const *)field;
 
             put_le(out, section != NULL, 1);
             if (section)
-                put_keys(out, k->section, section, is_identity);
+                put_keys(out, k->sub(), section, is_identity);
+        } else {
+            buffer_append(out, field, plain_size(k->kind));
         }
     }
 }
 
-static void read_keys(struct cursor *c, struct conf_arena *arena, const struct key_table *table, void *object)
+static void read_keys(struct cursor *c, struct conf_arena *arena, const struct conf_schema *table, void *object)
 {
-    for (const struct key *k = table->keys; k < table->keys + table->count; k++) {
-        void                *field = (char *)object + k->offset;
-        struct conf_strings *texts = field;
+    for (const struct conf_row *k = table->rows; k < table->rows + table->count; k++) {
+        void *field;
 
-        if (k->kind <= KEY_WORD) {
+        if (k->offset == KEY_HAS_NO_FIELD)
+            continue;
+        field = (char *)object + k->offset;
+        if (k->kind == CONF_KIND_STRING || k->kind == CONF_KIND_SECRET) {
             *(const char **)field = read_text(c, arena);
-        } else if (k->kind <= KEY_BOOL) {
-            struct view bytes = read_bytes(c, plain_size(k->kind));
+        } else if (k->kind == CONF_KIND_STRINGS) {
+            struct conf_strings *texts = field;
 
-            memcpy(field, bytes.p, bytes.len);
-        } else if (k->kind == KEY_TEXTS) {
             texts->count = min_size((size_t)read_le_varint(c), cursor_left(c));
             texts->items = conf_arena_alloc(arena, (texts->count + 1) * sizeof(char *));
             for (size_t i = 0; i < texts->count; i++)
                 texts->items[i] = read_text(c, arena);
-        } else if (k->kind == KEY_SECTION && read_u8(c)) {
-            *(void **)field = conf_arena_alloc(arena, k->section->size);
-            read_keys(c, arena, k->section, *(void **)field);
+        } else if (k->kind != CONF_KIND_CHILD) {
+            struct view bytes = read_bytes(c, plain_size(k->kind));
+
+            memcpy(field, bytes.p, bytes.len);
+        } else if (read_u8(c)) {
+            *(void **)field = conf_arena_alloc(arena, k->sub()->size);
+            read_keys(c, arena, k->sub(), *(void **)field);
         }
     }
 }
@@ -277,12 +283,12 @@ static void read_keys(struct cursor *c, struct conf_arena *arena, const struct k
 void wire_put_device_identity(struct buffer *out, const struct device_settings *s)
 {
     put_text(out, s->driver->name);
-    put_keys(out, &device_keys, s, true);
+    put_keys(out, device_schema(), s, true);
 }
 
 void wire_put_tag_identity(struct buffer *out, const struct tag *t)
 {
-    put_keys(out, &tag_keys, t, true);
+    put_keys(out, tag_schema(), t, true);
 }
 
 void wire_put_tags(struct buffer *out, const struct tag *tags, uint32_t count)
@@ -290,7 +296,7 @@ void wire_put_tags(struct buffer *out, const struct tag *tags, uint32_t count)
     put_le(out, count, 4);
     for (uint32_t i = 0; i < count; i++) {
         put_text(out, tags[i].name);
-        put_keys(out, &tag_keys, &tags[i], false);
+        put_keys(out, tag_schema(), &tags[i], false);
     }
 }
 
@@ -302,7 +308,7 @@ struct tag *wire_read_tags(struct cursor *c, struct conf_arena *arena, uint32_t 
     tags = mem_zalloc(max_size(*count, 1) * sizeof(*tags));
     for (uint32_t i = 0; i < *count; i++) {
         tags[i].name = read_text(c, arena);
-        read_keys(c, arena, &tag_keys, &tags[i]);
+        read_keys(c, arena, tag_schema(), &tags[i]);
     }
     return tags;
 }
@@ -310,11 +316,11 @@ struct tag *wire_read_tags(struct cursor *c, struct conf_arena *arena, uint32_t 
 void wire_put_settings(struct buffer *out, const struct device_settings *s)
 {
     put_text(out, s->name);
-    put_keys(out, &device_keys, s, false);
+    put_keys(out, device_schema(), s, false);
     wire_put_tags(out, s->tags, s->tag_count);
     for (uint32_t i = 0; i < s->record_count; i++) { /* no driver reads these, but a reload compares them */
         put_text(out, s->records[i].name);
-        put_keys(out, &record_keys, &s->records[i], false);
+        put_keys(out, record_schema(), &s->records[i], false);
     }
 }
 
@@ -323,7 +329,7 @@ struct device_settings *wire_read_settings(struct cursor *c, const struct driver
     struct device_settings *s = device_settings_new("", driver);
 
     s->name = read_text(c, &s->_arena);
-    read_keys(c, &s->_arena, &device_keys, s);
+    read_keys(c, &s->_arena, device_schema(), s);
     s->tags = wire_read_tags(c, &s->_arena, &s->tag_count);
     return s;
 }

@@ -15,28 +15,33 @@ enum { TIMEOUT_MS = 1000, TOPIC_MAX = 1024 };
 
 extern const struct driver driver_modbus;
 
-#define KEY(type, field, kind_) .name = #field, .kind = KEY_##kind_, .offset = offsetof(struct type, field)
+#define KEY_ROW_TLS(name)   KEY_ROW_AT(CHILD, name), .sub = tls_schema
+#define KEY_ROW_OTHER(name) .kind = CONF_KIND_RAW, .offset = KEY_HAS_NO_FIELD
 
-static const struct key tls_rows[] = {
-    { KEY(plant_tls, enable, BOOL) },  { KEY(plant_tls, cacertfile, TEXT) }, { KEY(plant_tls, certfile, TEXT) },
-    { KEY(plant_tls, keyfile, TEXT) }, { KEY(plant_tls, password, TEXT) },
-};
-static const struct plant_tls tls_defaults = { .enable = true };
-static const struct key_table tls_keys = { tls_rows, ARRAY_LEN(tls_rows), &tls_defaults, sizeof(tls_defaults) };
+/* clang-format off */
+#define TLS_ROWS(F) \
+    F(BOOL, enable, "true", NULL, "Whether TLS is used.") \
+    F(STRING, cacertfile, "", NULL, "CA certificates for verifying the broker.") \
+    F(STRING, certfile, "", NULL, "Client certificate.") \
+    F(STRING, keyfile, "", NULL, "Its private key.") \
+    F(SECRET, password, "", NULL, "Password of that key.")
+static KEY_SCHEMA(tls, plant_tls, TLS_ROWS)
 
-static const struct key broker_rows[] = {
-    { KEY(plant_broker, server, TEXT) },
-    { KEY(plant_broker, clientid, TEXT) },
-    { KEY(plant_broker, username, TEXT) },
-    { KEY(plant_broker, password, TEXT) },
-    { KEY(plant_broker, qos, INTEGER), .most = 2 },
-    { KEY(plant_broker, topic_prefix, TEXT) },
-    { KEY(plant_broker, ssl, SECTION), .section = &tls_keys },
-};
-static const struct key_table broker_keys = { .keys = broker_rows, .count = ARRAY_LEN(broker_rows) };
+#define BROKER_ROWS(F) \
+    F(STRING, server, "127.0.0.1", NULL, "HOST:PORT.") \
+    F(STRING, clientid, "mainspring-modbus", NULL, "Client ID.") \
+    F(STRING, username, "", NULL, "User name.") \
+    F(SECRET, password, "", NULL, "Password.") \
+    F(UINT, qos, "1", IS(.at_most = 2), "QoS of the readings.") \
+    F(STRING, topic_prefix, "modbus", NULL, "Topic above the devices.") \
+    F(TLS, ssl, NULL, NULL, "TLS towards the broker.")
+static KEY_SCHEMA(broker, plant_broker, BROKER_ROWS)
 
-static const struct key root_rows[] = { { .name = "broker", .kind = KEY_OTHER }, { .name = "devices", .kind = KEY_OTHER } };
-static const struct key_table root_keys = { .keys = root_rows, .count = ARRAY_LEN(root_rows) };
+#define ROOT_ROWS(F) \
+    F(OTHER, broker, NULL, NULL, "Where the readings go.") \
+    F(OTHER, devices, NULL, NULL, "The devices by name.")
+static KEY_SCHEMA(root, plant_conf, ROOT_ROWS)
+    /* clang-format on */
 
 static const char *topic_below(struct conf_arena *arena, const char *prefix, const char *name)
 {
@@ -61,10 +66,11 @@ static void read_broker(struct key_reader *r, const struct conf_value *v, struct
     char    *host = NULL;
     uint16_t port;
 
-    *out = (struct plant_broker){ .server = "127.0.0.1", .clientid = "mainspring-modbus", .topic_prefix = "modbus", .qos = 1 };
+    *out = (struct plant_broker){};
+    keys_set_defaults(broker_schema(), out);
     if (!v)
         return;
-    keys_read(r, &broker_keys, v, NULL, out);
+    keys_read(r, broker_schema(), v, NULL, out);
     out->topic_prefix = out->topic_prefix ? out->topic_prefix : "";
     keep_if_empty(v, "username", &out->username);
     keep_if_empty(v, "password", &out->password);
@@ -102,7 +108,7 @@ static void read_device(struct conf_report *report, const char *name, const stru
 
     s->timeout_ms = TIMEOUT_MS;
     s->qos = conf->broker.qos;
-    keys_read(&r, &device_keys, v, DEVICE_KEYS, s);
+    keys_read(&r, device_schema(), v, DEVICE_KEYS, s);
     section_check_device(&r, v, s, &conf->devices);
     s->topic = topic_below(&s->_arena, conf->broker.topic_prefix, name);
     if (tags && tags->type == CONF_V_OBJECT && tags->count > 0)
@@ -124,7 +130,7 @@ bool plant_conf_read(const char *path, struct conf_report *report, struct plant_
     root = hocon_add_file(&h, path, true) == ST_OK ? hocon_resolve(&h) : NULL;
     devices = conf_value_get(root, VIEW("devices"));
     if (root) {
-        keys_read(&r, &root_keys, root, NULL, out);
+        keys_read(&r, root_schema(), root, NULL, out);
         read_broker(&r, conf_value_get(root, VIEW("broker")), &out->broker);
     }
     if (devices && devices->type == CONF_V_OBJECT && devices->count > 0) {

@@ -7,6 +7,7 @@
 #include "bridge/fleet/pki.h"
 #include "broker/lib/base/text_file.h"
 #include "conf/settings/features/managed.h"
+#include "conf/settings/place.h"
 #include "conf/settings/secrets/secret.h"
 #include "conf/settings/walk.h"
 
@@ -25,13 +26,14 @@ static void extend_digest(json_t *digests, const char *key, struct view text)
 static void print_value(const struct conf_row *row, const void *field, struct buffer *out)
 {
     const struct conf_strings *list = field;
+    const struct conf_place    at = conf_place_of_row(row);
 
     if (strstr(row->name, "file") || strcmp(row->name, "path") == 0)
         return;
     if (row->kind == CONF_KIND_STRING)
         conf_secret_hide(CONF_SHOWN, view_of(*(char *const *)field), out);
     if (row->kind == CONF_KIND_RAW && *(const struct conf_value *const *)field)
-        conf_value_show(*(const struct conf_value *const *)field, row->name, out);
+        conf_place_show(&at, *(const struct conf_value *const *)field, out);
     for (size_t i = 0; row->kind == CONF_KIND_STRINGS && i < list->count; i++)
         buffer_printf(out, "%s%s", i ? "," : "", list->items[i]);
 }

@@ -1,32 +1,26 @@
 /* node_files.c - see node_files.h. */
 #include "broker/admin/access/node_files.h"
 
-#include "conf/settings/conf.h"
+#include "conf/settings/place.h"
 #include "conf/settings/secrets/secret_reference.h"
 
-struct search {
-    const struct conf *conf;
-    bool               path_is_file; /* elsewhere, `path` is part of a URL */
-};
-
-static bool ends_with(const char *text, const char *end)
+/* The key may be dotted, as in "ssl.keyfile". Without a row, it counts as a file if it names one in any section. */
+static enum conf_file file_at(const struct conf_place *at, const char *key)
 {
-    size_t len = strlen(text), n = strlen(end);
+    const char            *dot = strrchr(key, '.');
+    const struct conf_row *row = at->row ? at->row : conf_row_named(view_of(dot ? dot + 1 : key));
 
-    return len >= n && strcmp(text + len - n, end) == 0;
+    return row && at->secrecy != CONF_SECRET_HEADER ? row->type.file : CONF_NO_FILE;
 }
 
-/* Keys may be dotted, as in "ssl.keyfile". CA certificates are public. */
-static bool names_file(const struct search *s, const char *key, const char *text)
+static bool names_file(enum conf_file file, const char *text)
 {
-    bool is_file_key = (ends_with(key, "file") && !ends_with(key, "cacertfile") && !ends_with(key, "profile")) ||
-                       ends_with(key, "filepath") || ends_with(key, "_dir") ||
-                       (s->path_is_file && ends_with(key, "path"));
-    bool is_pem = (ends_with(key, "certfile") || ends_with(key, "keyfile")) && strstr(text, "-----BEGIN ");
+    bool is_public = file == CONF_FILE_CA || file == CONF_FILE_PUBLIC;
+    bool is_pem = (file == CONF_FILE_CHAIN || file == CONF_FILE_KEY) && strstr(text, "-----BEGIN ");
 
     if (view_starts_with(view_of(text), VIEW("file://")) || conf_is_secret_reference(text))
         return true;
-    return is_file_key && *text && !is_pem && strcmp(text, "******") != 0;
+    return file != CONF_NO_FILE && !is_public && !is_pem && *text && strcmp(text, CONF_HIDDEN) != 0;
 }
 
 static bool has_setting(const struct conf_value *v, const char *key, const char *text)
@@ -56,27 +50,35 @@ static bool is_in_use(const struct conf *conf, const char *key, const char *text
     return false;
 }
 
-static const char *find_file(const struct search *s, const char *key, json_t *value)
+static const char *find_file(const struct conf *conf, const struct conf_place *at, const char *key, json_t *value)
 {
     const char *text = json_string_value(value), *inner_key, *found = NULL;
     json_t     *inner;
 
     if (text)
-        return names_file(s, key, text) && !is_in_use(s->conf, key, text) ? key : NULL;
+        return names_file(file_at(at, key), text) && !is_in_use(conf, key, text) ? key : NULL;
     for (size_t i = 0; !found && i < json_array_size(value); i++)
-        found = find_file(s, key, json_array_get(value, i));
+        found = find_file(conf, at, key, json_array_get(value, i));
     json_object_foreach(value, inner_key, inner) {
-        bool is_sample = strcmp(inner_key, "context") == 0 && !*key; /* the event of a rule test */
+        struct conf_place below = conf_place_along(at, inner_key);
+        bool              is_sample = strcmp(inner_key, "context") == 0 && !*key; /* the event of a rule test */
 
         if (!found && !is_sample)
-            found = find_file(s, inner_key, inner);
+            found = find_file(conf, &below, inner_key, inner);
     }
     return found;
 }
 
 const char *node_files_named_in(const struct conf *conf, const char *route_path, json_t *body)
 {
-    const struct search s = { conf, view_starts_with(view_of(route_path), VIEW("/authorization/")) };
+    struct view       route = view_of(route_path);
+    struct conf_place at = {};
 
-    return view_starts_with(view_of(route_path), VIEW("/publish")) ? NULL : find_file(&s, "", body);
+    if (view_starts_with(route, VIEW("/publish")))
+        return NULL;
+    /* `path` is a file only here; elsewhere it is part of a URL. */
+    if (view_starts_with(route, VIEW("/authorization/")))
+        at = conf_place_of(view_starts_with(route, VIEW("/authorization/sources")) ? "authorization.sources"
+                                                                                   : "authorization");
+    return find_file(conf, &at, "", body);
 }

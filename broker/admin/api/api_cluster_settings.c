@@ -21,6 +21,7 @@
 #include "broker/lib/base/text/hex.h"
 #include "broker/lib/base/version.h"
 #include "broker/lib/expr/json_text.h"
+#include "conf/settings/place.h"
 #include "conf/settings/secrets/secret.h"
 #include "conf/settings/walk.h"
 
@@ -174,10 +175,11 @@ static void hide_secrets(json_t *changed)
     json_t     *text;
 
     json_object_foreach(changed, key, text) {
-        json_t *tree = json_text_read(json_string_view(text), 0, NULL);
-        char   *shown;
+        struct conf_place at = conf_place_of(key);
+        json_t           *tree = json_text_read(json_string_view(text), 0, NULL);
+        char             *shown;
 
-        conf_secret_hide_json(conf_secrecy_of(CONF_SHOWN, key), tree, false);
+        conf_place_hide_json(&at, tree);
         shown = json_dumps(tree, JSON_COMPACT);
         if (shown) {
             (void)json_string_set(text, shown);

@@ -1,7 +1,6 @@
 /* digests.c - see digests.h. */
 #include "broker/admin/settings/digests.h"
 
-#include <fnmatch.h>
 #include <inttypes.h>
 #include <openssl/sha.h>
 #include <pthread.h>
@@ -20,6 +19,7 @@
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/convert.h"
 #include "conf/settings/load.h"
+#include "conf/settings/place.h"
 #include "conf/settings/walk.h"
 
 enum key_kind {
@@ -27,42 +27,6 @@ enum key_kind {
     KEY_OWN,
     KEY_FILE,         /* read at a start and a reload */
     KEY_WATCHED_FILE, /* also read when it changes */
-};
-
-/* The first match counts; every other key is shared. A * also matches dots. */
-static const struct {
-    const char   *pattern;
-    enum key_kind kind;
-} key_kinds[] = {
-    { "cluster.link.ssl_options.cacertfile", KEY_WATCHED_FILE },
-    { "cluster.max_tables_age", KEY_SHARED },
-    { "durable.durability", KEY_SHARED },
-    { "node.*", KEY_OWN },
-    { "cluster.*", KEY_OWN },
-    { "durable.*", KEY_OWN },
-    { "log.*", KEY_OWN },
-    { "sysmon.*", KEY_OWN },
-    { "memory_guard.*", KEY_OWN },
-    { "prometheus.push_gateway.*", KEY_OWN },
-    { "opentelemetry.exporter.*", KEY_OWN },
-    { "azure_key_vault.*", KEY_OWN },
-    { "dashboard.listeners.*", KEY_OWN },
-    { "dashboard.default_password", KEY_OWN },
-    { "zones.default.*", KEY_OWN }, /* a copy of other sections */
-    { "listeners.*.ssl_options.cacertfile", KEY_WATCHED_FILE },
-    { "crl_cache.files*", KEY_WATCHED_FILE },
-    { "*.cacertfile", KEY_FILE },
-    { "*.bootstrap_file", KEY_FILE },
-    { "*authentication.*.public_key", KEY_FILE },
-    { "psk_authentication.init_file", KEY_FILE },
-    { "authorization.sources.*.path", KEY_FILE },
-    { "federation.*.signing_keys*", KEY_FILE },
-    { "*.*file", KEY_OWN },
-    { "*.ssl*.password", KEY_OWN },
-    { "*.bind", KEY_OWN },
-    { "listeners.*.max_connections", KEY_OWN },
-    { "file_transfer.*.root", KEY_OWN },
-    { "connectors.*.client*id*", KEY_OWN },
 };
 
 static struct {
@@ -109,37 +73,37 @@ struct walk {
     char                        section[320];
 };
 
-static enum key_kind kind_of_key(const struct walk *w, const char *key)
+static enum key_kind kind_of_setting(const struct walk *w, const struct conf_place *at)
 {
-    size_t i = 0;
-
-    while (i < ARRAY_LEN(key_kinds) && fnmatch(key_kinds[i].pattern, key, 0) != 0)
-        i++;
-    if (i == ARRAY_LEN(key_kinds))
+    if (at->is_per_node)
+        return KEY_OWN;
+    if (conf_place_file(at) == CONF_NO_FILE)
         return KEY_SHARED;
     /* A listener that verifies no client needs its CA file only for its own chain. */
-    if (key_kinds[i].kind == KEY_WATCHED_FILE && w->listener && w->listener->ssl_options.verify != CONF_VERIFY_PEER)
+    if (conf_place_file(at) == CONF_FILE_CA && w->listener && w->listener->ssl_options.verify != CONF_VERIFY_PEER)
         return KEY_OWN;
-    return key_kinds[i].kind;
+    return at->row->type.is_watched ? KEY_WATCHED_FILE : KEY_FILE;
 }
 
-static void visit_text(struct walk *w, const char *key, const char *text)
+static void visit_text(struct walk *w, const char *key, const struct conf_place *at, const char *text)
 {
-    enum key_kind kind = kind_of_key(w, key);
+    enum key_kind kind = kind_of_setting(w, at);
 
     if (kind != KEY_OWN)
         w->visit(w, key, strstr(text, "-----BEGIN ") ? KEY_SHARED : kind, text);
 }
 
 /* Leaves out the members that `v` shares with `other`, which may be NULL. */
-static void visit_tree(struct walk *w, const char *key, const struct conf_value *v, const struct conf_value *other)
+static void visit_tree(struct walk *w, const char *key, const struct conf_place *at, const struct conf_value *v,
+                       const struct conf_value *other)
 {
     char below[512];
 
     if (conf_value_is_scalar(v))
-        visit_text(w, key, v->text);
+        visit_text(w, key, at, v->text);
     for (uint32_t i = 0; v && i < v->count; i++) {
         const struct conf_value *same = v->type == CONF_V_OBJECT ? conf_value_get(other, view_of(v->keys[i])) : NULL;
+        struct conf_place        place;
 
         if (same == v->items[i])
             continue;
@@ -147,31 +111,33 @@ static void visit_tree(struct walk *w, const char *key, const struct conf_value 
             (void)snprintf(below, sizeof(below), "%.300s.%.200s", key, v->keys[i]);
         else
             (void)snprintf(below, sizeof(below), "%.300s.%u", key, i + 1);
-        visit_tree(w, below, v->items[i], same);
+        place = v->type == CONF_V_OBJECT ? conf_place_below(at, view_of(v->keys[i])) : *at;
+        visit_tree(w, below, &place, v->items[i], same);
     }
 }
 
 static void visit_field(struct walk *w, const char *key, const struct conf_row *row, const void *field)
 {
-    struct buffer text = { 0 };
+    const struct conf_place place = conf_place_of(key), *at = &place;
+    struct buffer           text = { 0 };
 
     if (row->kind == CONF_KIND_RAW) {
-        visit_tree(w, key, *(const struct conf_value *const *)field,
+        visit_tree(w, key, at, *(const struct conf_value *const *)field,
                    field == &w->conf->actions ? w->other_actions : NULL);
     } else if (row->kind == CONF_KIND_STRING || row->kind == CONF_KIND_SECRET) {
-        visit_text(w, key, *(char *const *)field);
+        visit_text(w, key, at, *(char *const *)field);
     } else if (row->kind == CONF_KIND_STRINGS) {
         const struct conf_strings *list = field;
 
         for (size_t i = 0; i < list->count; i++) {
             buffer_clear(&text);
             buffer_printf(&text, "%s.%zu%c", key, i + 1, '\0');
-            visit_text(w, buffer_view(&text).p, list->items[i]);
+            visit_text(w, buffer_view(&text).p, at, list->items[i]);
         }
     } else {
         conf_print(row, field, &text);
         buffer_append(&text, "", 1);
-        visit_text(w, key, buffer_view(&text).p);
+        visit_text(w, key, at, buffer_view(&text).p);
     }
     buffer_fini(&text);
 }
@@ -179,6 +145,7 @@ static void visit_field(struct walk *w, const char *key, const struct conf_row *
 static bool visit_setting(void *arg, const char *key, const struct conf_row *row, const void *field)
 {
     struct walk *w = arg;
+    bool         is_copy = view_starts_with(view_of(key), VIEW("zones.default.")); /* of other sections */
 
     if (row->kind == CONF_KIND_LISTENERS) {
         w->listener = &w->conf->listeners[w->listeners_seen++];
@@ -187,7 +154,7 @@ static bool visit_setting(void *arg, const char *key, const struct conf_row *row
         w->listener = NULL;
         (void)snprintf(w->section, sizeof(w->section), "%.*s", (int)strcspn(key, "."), key);
     }
-    if (field && !conf_row_has_no_effect(row) && (!w->listener || w->listener->enable))
+    if (field && !is_copy && !conf_row_has_no_effect(row) && (!w->listener || w->listener->enable))
         visit_field(w, key, row, field);
     return true;
 }

@@ -8,7 +8,7 @@
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/changes/entries.h"
 #include "conf/settings/hocon/edit.h"
-#include "conf/settings/secrets/secret.h"
+#include "conf/settings/place.h"
 #include "conf/settings/walk.h"
 
 struct comparison {
@@ -20,10 +20,10 @@ struct comparison {
 struct place {
     char                     key[CONF_PATH_BYTES];
     const struct conf_value *before, *after;
-    enum conf_secrecy        secrecy;
+    struct conf_place        setting;
 };
 
-static json_t *shown_value(const struct conf_value *v, enum conf_secrecy secrecy)
+static json_t *shown_value(const struct conf_value *v, const struct conf_place *setting)
 {
     struct buffer text = { 0 };
     json_t       *shown;
@@ -31,12 +31,12 @@ static json_t *shown_value(const struct conf_value *v, enum conf_secrecy secrecy
     if (!v)
         return json_null();
     if (conf_value_is_scalar(v)) {
-        conf_secret_hide(secrecy, view_of(v->text), &text);
+        conf_secret_hide(setting->secrecy, view_of(v->text), &text);
     } else {
         json_t *tree = settings_json(v, false);
         char   *written;
 
-        conf_secret_hide_json(secrecy, tree, false);
+        conf_place_hide_json(setting, tree);
         written = json_text_write(tree, JSON_COMPACT);
         buffer_printf(&text, "%s", written ? written : "...");
         free(written);
@@ -70,14 +70,14 @@ static void compare_values(json_t *changes, const struct place *at)
     if (conf_value_is_same(at->before, at->after))
         return;
     if (!is_compared_by_member(at)) {
-        add_change(changes, at->key, shown_value(at->before, at->secrecy), shown_value(at->after, at->secrecy));
+        add_change(changes, at->key, shown_value(at->before, &at->setting), shown_value(at->after, &at->setting));
         return;
     }
     for (uint32_t i = 0; i < old_count + (at->after ? at->after->count : 0); i++) {
         const char  *name = i < old_count ? at->before->keys[i] : at->after->keys[i - old_count];
         struct place below = { .before = conf_member(at->before, name),
                                .after = conf_member(at->after, name),
-                               .secrecy = conf_secrecy_of(at->secrecy, name) };
+                               .setting = conf_place_below(&at->setting, view_of(name)) };
 
         (void)snprintf(below.key, sizeof(below.key), "%.380s.%.200s", at->key, name);
         if (i < old_count || !below.before)
@@ -109,7 +109,7 @@ static void note_difference(void *arg, const char *key, const char *before, cons
     const struct comparison *c = arg;
     struct place             at = { .before = before ? value_at(c->before->_tree, key) : NULL,
                                     .after = after ? value_at(c->after->_tree, key) : NULL,
-                                    .secrecy = conf_secrecy_of(CONF_SHOWN, key) };
+                                    .setting = conf_place_of(key) };
     bool                     is_object = (before && *before == '{') || (after && *after == '{');
 
     (void)snprintf(at.key, sizeof(at.key), "%s", key);

@@ -46,7 +46,7 @@
 
 #define OIDC_CLIENT_JWKS(F) \
     F(STRING, type, "file", IS(.one_of = "file"), "Accepted; it is always file.") \
-    F(STRING, file, "", IS(.required = true), "Path of a JWK or JWKS with an RSA private key.")
+    F(STRING, file, "", IS(.file = CONF_FILE_OTHER, .scope = CONF_PER_NODE, .required = true), "Path of a JWK or JWKS with an RSA private key.")
 /* clang-format on */
 
 struct oidc_settings {

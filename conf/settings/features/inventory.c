@@ -16,6 +16,7 @@
 #include "conf/settings/checks/unused_guards.h"
 #include "conf/settings/features/bundles.h"
 #include "conf/settings/features/fleet_settings.h"
+#include "conf/settings/place.h"
 #include "conf/settings/types/type.h"
 
 /* A file with more CAs than OWN_AUTHORITIES_MAX may hold a public trust store, in which some have always expired. */
@@ -284,18 +285,19 @@ static void add_listener_files(const struct files *f, const struct conf_ssl_opti
     }
 }
 
-static void add_file(const struct files *f, struct view user, const char *field, const char *source)
+static void add_file(const struct files *f, struct view user, enum conf_file kind, const char *source)
 {
     struct view use = view_eq_str(user, "cluster.link") ? VIEW("cluster") : user;
 
-    if (strcmp(field, "certfile") == 0)
+    if (kind == CONF_FILE_CHAIN)
         add_user(f->chains, source, user, use, "");
-    else if (strcmp(field, "cacertfile") == 0)
+    else if (kind == CONF_FILE_CA)
         add_user(f->authorities, source, user, use, "/ca");
 }
 
 /* Everything but the `ssl_options` of listeners, which have defaults. `name` is the last part of `key`. */
-static void add_other_files(const struct files *f, const struct conf_value *v, const char *key, const char *name)
+static void add_other_files(const struct files *f, const struct conf_value *v, const struct conf_place *at,
+                            const char *key, const char *name)
 {
     const struct conf_value *enable = conf_value_get(v, VIEW("enable"));
     const struct conf_value *key_password =
@@ -310,12 +312,13 @@ static void add_other_files(const struct files *f, const struct conf_value *v, c
     for (uint32_t i = 0; v && i < v->count; i++) {
         const struct conf_value *item = v->items[i];
         const char              *inner = v->type == CONF_V_OBJECT ? v->keys[i] : "";
+        const struct conf_place  place = *inner ? conf_place_below(at, view_of(inner)) : *at;
         char                     inner_key[KEY_MAX];
 
         if (conf_value_is_scalar(item)) {
             if (*item->text)
-                add_file(f, without_last_names(key, is_tls), inner, item->text);
-            if (strcmp(inner, "certfile") == 0)
+                add_file(f, without_last_names(key, is_tls), conf_place_file(&place), item->text);
+            if (conf_place_file(&place) == CONF_FILE_CHAIN)
                 note_password(f, item->text, conf_value_is_scalar(password) ? password->text : "");
             continue;
         }
@@ -323,7 +326,7 @@ static void add_other_files(const struct files *f, const struct conf_value *v, c
             (void)snprintf(inner_key, sizeof(inner_key), "%.300s%s%.200s", key, *key ? "." : "", inner);
         else
             (void)snprintf(inner_key, sizeof(inner_key), "%.300s.%u", key, i + 1);
-        add_other_files(f, item, inner_key, inner);
+        add_other_files(f, item, &place, inner_key, inner);
     }
 }
 
@@ -362,6 +365,7 @@ json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_
 {
     const struct conf_dashboard_https *https = &conf->dashboard.listeners.https;
     const struct files                 f = { json_object(), json_object(), json_object() };
+    const struct conf_place            root = conf_place_of("");
     json_t                            *rows = json_array();
     char                               key[KEY_MAX], id[KEY_MAX];
 
@@ -377,7 +381,7 @@ json_t *inventory_of_certificates(const struct conf *conf, const json_t *stored_
     }
     if (https->enable && (https->bind.port != 0 || https->bind.host[0]))
         add_listener_files(&f, &https->ssl_options, "dashboard.listeners.https", "https:dashboard");
-    add_other_files(&f, conf->_tree, "", "");
+    add_other_files(&f, conf->_tree, &root, "", "");
     add_file_rows(rows, conf, f.chains, f.passwords, "chain");
     add_file_rows(rows, conf, f.authorities, NULL, "ca");
     json_decref(f.passwords);

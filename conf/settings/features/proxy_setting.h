@@ -17,7 +17,7 @@ struct conf_report;
 
 /* The row of a CONF_SECTION (conf/settings/section.h). As a secret, it may be read from a file or from Key Vault. */
 #define PROXY_ROW(F)                                                                                                \
-    F(SECRET, proxy, "", NULL,                                                                                      \
+    F(SECRET, proxy, "", IS(.secrecy = CONF_SHOWN_PROXY),                                                                                      \
       "Outgoing proxy: http://[USER:PASSWORD@]HOST:PORT or socks5://[USER:PASSWORD@]HOST:PORT. Empty: node.proxy. " \
       "none: a direct connection.")
 

@@ -8,7 +8,7 @@
 
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/mem.h"
-#include "conf/settings/secrets/secret.h"
+#include "conf/settings/place.h"
 
 enum { CHUNK_SIZE = 16 * 1024, INDEX_FROM = 12 };
 
@@ -485,13 +485,14 @@ static void print_shown(const struct conf_value *v, enum conf_secrecy secrecy, s
     buffer_fini(&shown);
 }
 
-static void print_value(const struct conf_value *v, bool hide_secrets, enum conf_secrecy secrecy, struct buffer *out)
+/* `at` NULL: secrets are not hidden. */
+static void print_value(const struct conf_value *v, const struct conf_place *at, struct buffer *out)
 {
     bool is_object = v->type == CONF_V_OBJECT;
 
     if (!is_object && v->type != CONF_V_ARRAY && v->type != CONF_V_CONCAT) {
-        if (hide_secrets && v->type != CONF_V_NULL)
-            print_shown(v, secrecy, out);
+        if (at && v->type != CONF_V_NULL)
+            print_shown(v, at->secrecy, out);
         else
             print_scalar(v, v->text, out);
         return;
@@ -504,20 +505,32 @@ static void print_value(const struct conf_value *v, bool hide_secrets, enum conf
             print_string(v->keys[i], out);
             buffer_append(out, ":", 1);
         }
-        print_value(v->items[i], hide_secrets,
-                    is_object && hide_secrets ? conf_secrecy_of(secrecy, v->keys[i]) : secrecy, out);
+        if (is_object && at) {
+            struct conf_place member = conf_place_below(at, view_of(v->keys[i]));
+
+            print_value(v->items[i], &member, out);
+        } else {
+            print_value(v->items[i], at, out);
+        }
     }
     buffer_append(out, is_object ? "}" : "]", 1);
 }
 
 void conf_value_print(const struct conf_value *v, struct buffer *out, bool hide_secrets)
 {
-    print_value(v, hide_secrets, CONF_SHOWN, out);
+    print_value(v, hide_secrets ? &(struct conf_place){} : NULL, out);
 }
 
 void conf_value_show(const struct conf_value *v, const char *key, struct buffer *out)
 {
-    print_value(v, true, conf_secrecy_of(CONF_SHOWN, key), out);
+    struct conf_place at = conf_place_of(key);
+
+    print_value(v, &at, out);
+}
+
+void conf_place_show(const struct conf_place *at, const struct conf_value *v, struct buffer *out)
+{
+    print_value(v, at, out);
 }
 
 bool conf_value_is_same(const struct conf_value *a, const struct conf_value *b)

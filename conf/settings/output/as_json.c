@@ -6,6 +6,7 @@
 #include "conf/settings/convert.h"
 #include "conf/settings/features/loopback_exception.h"
 #include "conf/settings/hocon/edit.h"
+#include "conf/settings/place.h"
 #include "conf/settings/section.h"
 #include "conf/settings/walk.h"
 
@@ -70,13 +71,14 @@ static json_t *as_text(const struct conf_row *row, const void *field)
 
 static json_t *as_parsed(const struct conf_row *row, const struct conf_value *tree)
 {
-    struct buffer text;
-    json_t       *v;
+    struct conf_place at = conf_place_of_row(row);
+    struct buffer     text;
+    json_t           *v;
 
     if (!tree)
         return NULL;
     buffer_init(&text);
-    conf_value_show(tree, row->name, &text);
+    conf_place_show(&at, tree, &text);
     v = json_loadb(buffer_view(&text).p, buffer_len(&text), JSON_DECODE_ANY, NULL);
     buffer_fini(&text);
     return v;

@@ -45,6 +45,8 @@ static json_t *raw_fields_of(const struct conf_schema *schema, const struct conf
     const struct conf_schema *section = conf_raw_fields_of(schema, row, &is_list);
     json_t                   *fields = section ? conf_json_schema(section, profile) : NULL;
 
+    if (fields && row->type.is_by_name)
+        return json_pack("{s:s, s:s, s:o}", "type", "object", "x-kind", "map", "additionalProperties", fields);
     return is_list ? json_pack("{s:s, s:s, s:o}", "type", "array", "x-kind", "list", "items", fields) : fields;
 }
 
@@ -126,7 +128,7 @@ static json_t *list_words(const struct conf_word *words)
 {
     json_t *list = json_array();
 
-    for (; words->word; words++)
+    for (; words && words->word; words++)
         (void)json_array_append_new(list, json_string(words->word));
     return list;
 }
@@ -171,6 +173,8 @@ static void add_type(json_t *property, const struct conf_row *row)
 
     if (type->one_of)
         add_enumeration(text, row);
+    if (type->at_least > 0)
+        set_keyword(property, "minimum", json_integer(type->at_least));
     if (type->at_most > 0)
         set_keyword(property, "maximum", json_integer(type->at_most));
     if (type->is_collection)
@@ -180,6 +184,8 @@ static void add_type(json_t *property, const struct conf_row *row)
     set_keyword(text, "x-placeholders", split_words(type->placeholders));
     set_keyword(text, "x-syntax", json_string(conf_syntax_name(type->syntax)));
     set_keyword(property, "x-alternative", json_string(type->alternative));
+    set_keyword(property, "x-file", type->file != CONF_NO_FILE ? json_true() : NULL);
+    set_keyword(property, "x-fixed", type->is_fixed ? json_true() : NULL);
     set_keyword(property, "x-keys", split_words(type->keys));
 }
 

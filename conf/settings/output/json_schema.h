@@ -9,6 +9,7 @@
  *      x-placeholders   the names that a template may use; "client_attrs.*" stands for any attribute
  *      x-when      { selector: { enum } }: the alternatives of a union to which the field belongs
  *      x-alternative    fields with the same name here exclude each other
+ *      x-file, x-fixed  true: it names a file or folder; it cannot change on an existing store
  *      x-new-item  of a list: what a form starts a new item with
  *      x-fields, x-keys, x-words   of a free-form value: its schema, its keys, and the texts that it may be or contain
  *

@@ -6,6 +6,7 @@
 #include "conf/settings/hocon/hocon.h"
 #include "conf/settings/layers.h"
 #include "conf/settings/load.h"
+#include "conf/settings/place.h"
 #include "conf/settings/secrets/secret.h"
 
 #define LAYERS (LAYER_ALL + 1)
@@ -87,7 +88,7 @@ static void print(const struct conf_value *v, const char *key, struct buffer *ou
 {
     buffer_clear(out);
     if (conf_value_is_scalar(v) && key)
-        conf_secret_hide(conf_secrecy_of(CONF_SHOWN, key), view_of(v->text), out);
+        conf_secret_hide(conf_place_of(key).secrecy, view_of(v->text), out);
     else if (conf_value_is_scalar(v))
         buffer_append_view(out, view_of(v->text));
     else if (key)

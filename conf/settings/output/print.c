@@ -1,5 +1,6 @@
 /* print.c - a field of a snapshot as the text one would write for it. */
 #include "conf/settings/convert.h"
+#include "conf/settings/place.h"
 #include "conf/settings/secrets/secret.h"
 #include "conf/settings/types/type.h"
 
@@ -120,10 +121,7 @@ void conf_print(const struct conf_row *row, const void *field, struct buffer *ou
     }
     case CONF_KIND_PERCENT: buffer_printf(out, "%g%%", *(const double *)field * 100); break;
     case CONF_KIND_NUMBER: buffer_printf(out, "%g", *(const double *)field); break;
-    case CONF_KIND_STRING:
-        conf_secret_hide(strcmp(row->name, "path") == 0 ? CONF_SHOWN_PATH : CONF_SHOWN, view_of(*(char *const *)field),
-                         out);
-        break;
+    case CONF_KIND_STRING: conf_secret_hide(row->type.secrecy, view_of(*(char *const *)field), out); break;
     case CONF_KIND_SECRET: buffer_printf(out, "%s", **(char *const *)field ? CONF_HIDDEN : ""); break;
     case CONF_KIND_RATE: print_rate(field, out); break;
     case CONF_KIND_IP_PORT: print_address(field, out); break;
@@ -137,9 +135,10 @@ void conf_print(const struct conf_row *row, const void *field, struct buffer *ou
     case CONF_KIND_UINT_MAP: print_uint_map(field, out); break;
     case CONF_KIND_RAW: {
         const struct conf_value *v = *(const struct conf_value *const *)field;
+        struct conf_place        at = conf_place_of_row(row);
 
         if (v)
-            conf_value_show(v, row->name, out);
+            conf_place_show(&at, v, out);
         break;
     }
     case CONF_KIND_CHOICE: buffer_printf(out, "%s", conf_word_of(row->words, *(const unsigned *)field)); break;

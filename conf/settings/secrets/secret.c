@@ -2,13 +2,12 @@
 #include "conf/settings/secrets/secret.h"
 
 #include <ctype.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "broker/lib/base/text/edit_distance.h"
 #include "broker/lib/expr/json_text.h"
-#include "conf/settings/section.h"
+#include "conf/settings/place.h"
 #include "conf/settings/types/type.h"
 
 /* Keys of free-form settings and of requests have no row, and a build may lack the section that has the row. */
@@ -25,41 +24,16 @@
 
 /* ---- keys ---- */
 
-static struct {
-    const char *names[128];
-    size_t      count;
-} secret_rows; /* written before main() */
-
 static bool equals_in_any_case(struct view a, struct view b)
 {
     return a.len == b.len && (a.len == 0 || strncasecmp(a.p, b.p, a.len) == 0);
 }
 
-static bool is_secret_row(struct view key)
+static bool has_secret_row(struct view key)
 {
-    for (size_t i = 0; i < secret_rows.count; i++) {
-        if (equals_in_any_case(key, view_of(secret_rows.names[i])))
-            return true;
-    }
-    return false;
-}
+    const struct conf_row *row = conf_row_named(key);
 
-void conf_add_secret_rows(const struct conf_schema *s)
-{
-    for (const struct conf_row *row = s->rows; row < s->rows + s->count; row++) {
-        if (row->sub)
-            conf_add_secret_rows(row->sub());
-        if (row->kind != CONF_KIND_SECRET || is_secret_row(view_of(row->name)))
-            continue;
-        if (secret_rows.count == ARRAY_LEN(secret_rows.names))
-            abort();
-        secret_rows.names[secret_rows.count++] = row->name;
-    }
-}
-
-__attribute__((constructor)) static void add_secrets_of_root(void)
-{
-    conf_add_secret_rows(conf_schema_root());
+    return row && row->kind == CONF_KIND_SECRET;
 }
 
 static bool has_secret_ending(struct view key)
@@ -113,14 +87,14 @@ static enum conf_secrecy secrecy_of_name(enum conf_secrecy object, struct view n
         return CONF_SHOWN_PROXY;
     if (view_eq_str(name, "path"))
         return CONF_SHOWN_PATH;
-    return is_secret_row(name) || has_secret_ending(name) || is_misspelt_secret(name) ? CONF_SECRET : CONF_SHOWN;
+    return has_secret_row(name) || has_secret_ending(name) || is_misspelt_secret(name) ? CONF_SECRET : CONF_SHOWN;
 }
 
-enum conf_secrecy conf_secrecy_of(enum conf_secrecy object, const char *key)
+enum conf_secrecy conf_secrecy_of_name(enum conf_secrecy object, struct view key)
 {
-    for (const char *dot; (dot = strchr(key, '.')) != NULL; key = dot + 1)
-        object = secrecy_of_name(object, (struct view){ key, (size_t)(dot - key) });
-    return secrecy_of_name(object, view_of(key));
+    for (size_t dot; (dot = view_find(key, '.')) < key.len; key = view_skip(key, dot + 1))
+        object = secrecy_of_name(object, (struct view){ key.p, dot });
+    return secrecy_of_name(object, key);
 }
 
 /* ---- texts ---- */
@@ -259,38 +233,51 @@ bool conf_text_stands_for(const char *text, const char *had)
 
 /* ---- JSON ---- */
 
+static void hide_tree(const struct conf_place *at, json_t *tree, bool is_malformed);
+
 /* A new reference to what stands in the place of `v`. */
-static json_t *hidden_member(enum conf_secrecy secrecy, json_t *v, bool is_malformed)
+static json_t *hidden_member(const struct conf_place *at, json_t *v, bool is_malformed)
 {
     struct buffer text = { 0 };
     json_t       *shown;
 
-    if (json_is_number(v) && secrecy >= CONF_SECRET)
+    if (json_is_number(v) && at->secrecy >= CONF_SECRET)
         return json_string(CONF_HIDDEN);
     if (!json_is_string(v)) {
-        conf_secret_hide_json(secrecy, v, is_malformed);
+        hide_tree(at, v, is_malformed);
         return json_incref(v);
     }
-    conf_secret_hide(secrecy, json_string_view(v), &text);
+    conf_secret_hide(at->secrecy, json_string_view(v), &text);
     shown = json_stringn_nocheck(buffer_len(&text) ? buffer_view(&text).p : "", buffer_len(&text));
     buffer_fini(&text);
     return shown;
 }
 
-void conf_secret_hide_json(enum conf_secrecy secrecy, json_t *tree, bool is_malformed)
+static void hide_tree(const struct conf_place *at, json_t *tree, bool is_malformed)
 {
     bool        is_jwk = json_object_get(tree, "kty") != NULL;
-    bool        hides_all = is_jwk || (is_malformed && (secrecy == CONF_SECRET || secrecy == CONF_SHOWN_PROXY));
+    bool        hides_all = is_jwk || (is_malformed && (at->secrecy == CONF_SECRET || at->secrecy == CONF_SHOWN_PROXY));
     const char *key;
     json_t     *member;
     size_t      i;
 
     json_array_foreach(tree, i, member) {
-        (void)json_array_set_new(tree, i, hidden_member(secrecy, member, is_malformed));
+        (void)json_array_set_new(tree, i, hidden_member(at, member, is_malformed));
     }
     json_object_foreach(tree, key, member) {
-        enum conf_secrecy inner = hides_all ? CONF_SECRET : conf_secrecy_of(secrecy, key);
+        struct conf_place inner =
+            hides_all ? (struct conf_place){ .secrecy = CONF_SECRET } : conf_place_below(at, view_of(key));
 
-        (void)json_object_iter_set_new(tree, json_object_key_to_iter(key), hidden_member(inner, member, is_malformed));
+        (void)json_object_iter_set_new(tree, json_object_key_to_iter(key), hidden_member(&inner, member, is_malformed));
     }
+}
+
+void conf_secret_hide_json(enum conf_secrecy secrecy, json_t *tree, bool is_malformed)
+{
+    hide_tree(&(struct conf_place){ .secrecy = secrecy }, tree, is_malformed);
+}
+
+void conf_place_hide_json(const struct conf_place *at, json_t *tree)
+{
+    hide_tree(at, tree, false);
 }

@@ -2,8 +2,8 @@
 /*
  * secret.h - decides what is secret in settings and requests, and hides it. All output of settings goes through here.
  *
- * The type decides: every key that has the name of a SECRET row of any section is secret, also where no schema applies, as in a
- * refused request. So are the values of HTTP headers and of URL queries, unless they are known to be harmless.
+ * A setting's row decides (place.h). A key without a row, as in a request, is secret if a secret row of any section has its name, or
+ * if it is spelled like one. So are the values of HTTP headers and of URL queries, unless they are known to be harmless.
  *
  * A client may send back what it was shown; a secret then keeps its value (cluster_file.h).
  *
@@ -25,8 +25,13 @@ enum conf_secrecy {
     CONF_SECRET_HEADER, /* not at all, unless it is a placeholder */
 };
 
-/* The secrecy of a member of an object. `key` may be a dotted path. The root of a tree is CONF_SHOWN. */
-enum conf_secrecy conf_secrecy_of(enum conf_secrecy object, const char *key);
+/* The secrecy of a member without a row. `key` may be a dotted path. The root of a tree is CONF_SHOWN. */
+enum conf_secrecy conf_secrecy_of_name(enum conf_secrecy object, struct view key);
+
+static inline enum conf_secrecy conf_secrecy_of(enum conf_secrecy object, const char *key)
+{
+    return conf_secrecy_of_name(object, view_of(key));
+}
 
 static inline bool conf_key_is_secret(const char *key)
 {
@@ -35,8 +40,8 @@ static inline bool conf_key_is_secret(const char *key)
 
 /* Appends a value without what is secret in it: "http://joe:******@host/?code=******". */
 void conf_secret_hide(enum conf_secrecy secrecy, struct view text, struct buffer *out);
-/* The same for each value inside an object or array, in place. `is_malformed`: the tree was refused, so an object at a secret's
- * key is not a section that happens to have this name. */
+/* The same for each value inside an object or array without rows, in place. `is_malformed`: the tree was refused, so an object at a
+ * secret's key is not a section that happens to have this name. */
 void conf_secret_hide_json(enum conf_secrecy secrecy, struct json_t *tree, bool is_malformed);
 
 static inline void conf_text_show(struct view text, struct buffer *out)

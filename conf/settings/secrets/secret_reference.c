@@ -118,8 +118,7 @@ bool conf_is_unresolved_secret(const char *text)
 
 static bool is_pem_file_row(const struct conf_row *row)
 {
-    return row->kind == CONF_KIND_STRING && (strcmp(row->name, "certfile") == 0 || strcmp(row->name, "keyfile") == 0 ||
-                                             strcmp(row->name, "cacertfile") == 0);
+    return row->type.file == CONF_FILE_CHAIN || row->type.file == CONF_FILE_KEY || row->type.file == CONF_FILE_CA;
 }
 
 bool conf_secret_reference_read(const struct conf *c, struct conf_arena *a, const struct conf_row *row, char **field,

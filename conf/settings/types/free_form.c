@@ -64,7 +64,7 @@ CONF_RAW_FIELDS(role, rules[], role_rule)
     F(STRING, type, "hash", IS(.one_of = "hash bind"), "hash: compare with an attribute of the entry. bind: log in as the entry.") \
     F(STRING, password_attribute, "userPassword", IS(.when = "type=hash"), "Attribute with the password hash.") \
     F(STRING, is_superuser_attribute, "isSuperuser", NULL, "Attribute that marks a superuser.") \
-    F(STRING, bind_password, "${password}", IS(.when = "type=bind", .placeholders = CONF_LOGIN_PLACEHOLDERS, .is_guard = true), "Password of the bind.")
+    F(STRING, bind_password, "${password}", IS(.secrecy = CONF_SECRET, .when = "type=bind", .placeholders = CONF_LOGIN_PLACEHOLDERS, .is_guard = true), "Password of the bind.")
 CONF_SECTION(ldap_method, LDAP_METHOD)
 CONF_RAW_FIELDS(authenticator, method, ldap_method)
 

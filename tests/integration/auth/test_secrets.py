@@ -164,6 +164,13 @@ def test_a_typing_mistake_shows_no_password_to_a_viewer(tmp_path):
     assert plant.found_in(seen + (tmp_path / "audit.log").read_text()) == []
 
 
+def test_the_name_of_a_device_or_tag_hides_nothing():
+    device = 'driver = opcua, topic = a, endpoint = "opc.tcp://127.0.0.1:1", username = joe, password = planted, tags.headers.address = "i=7"'
+    with Broker(f"devices.headers {{ {device} }}") as b:
+        shown = Api(b).login().get("/configs/devices").json["headers"]
+    assert (shown["topic"], shown["tags"]["headers"]["address"], shown["password"]) == ("a", "i=7", "******")
+
+
 def planted(schema, plant, place):
     """A value for a section of /settings_schema with a secret in each field of that type, in each header and in each URL."""
     value = {}

@@ -7,10 +7,10 @@ from support.nodes.broker import ROOT
 
 RUNBOOK = (ROOT / "docs/reference/alarms.md").read_text().partition("|---|\n")[2]
 ENTRIES = {name for row in re.findall(r"^\| (.*?) \|", RUNBOOK, re.M) for name in re.findall(r"`(\w+)", row)}
-# An alarm's name is a literal argument, a macro, the format of a variable, or a row of a table.
+# In files without alarm_names.h, an alarm's name is a literal argument, a macro, the format of a variable, or a row of a table.
 NAMES = re.compile(r'(?:alarm_activate\(\s*|alarm_update\(\s*|set_alarm\(|update_alarm\(b, |raise_alarm\(\s*r, |[_ ]ALARM +)"(\w+)["/]|printf\([^"\n]*(?:name|alarm)[^"\n]*"(\w+)/%|\[QUEUE_\w+\] = \{ "(\w+)"')
 NAMED_ELSEWHERE = {"conduit.c": {"connector", "action", "source"}, "chain.c": {"authenticator_unavailable"},
-                   "user_file.c": {"users_file_missing"}, "invalid_settings.c": {"invalid_setting", "hidden_setting", "crl_unused"},
+                   "invalid_settings.c": {"invalid_setting", "hidden_setting", "crl_unused"},
                    "collection_upkeep.c": {"queue_dropping", "stream_truncated"}, "loss_alarm.c": {"messages_lost", "session_expired"},
                    "device_alarms.c": set(re.findall(r'"(\w+)/"', (ROOT / "bridge/devices/service/device_alarms.c").read_text()))}
 
@@ -20,10 +20,12 @@ def test_every_alarm_has_an_entry_and_every_entry_an_alarm():
     for folder in ("auth", "bridge", "broker", "cluster", "storage"):
         for file in (ROOT / folder).rglob("*.c"):
             text = file.read_text()
+            declared = {name.lower() for name in re.findall(r"\bALARM_(\w+)", text)} & ENTRIES if "alarm_names.h" in text else set()
             if re.search(r"alarm_(activate|update)\(", text) and file.name != "alarm.c":
                 names = NAMED_ELSEWHERE.get(file.name) or {"".join(groups) for groups in NAMES.findall(text)}
-                assert names, f"NAMES does not find the alarms of {file}"
+                assert names or declared, f"take the names of the alarms of {file} from alarm_names.h"
                 alarms |= names
+            alarms |= declared
     assert alarms == ENTRIES
 
 

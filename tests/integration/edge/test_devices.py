@@ -459,6 +459,6 @@ def test_check_names_each_wrong_key_and_what_a_cluster_needs(tmp_path):
 
 def test_the_manual_names_every_key_of_the_model_and_of_its_two_drivers():
     manual = "".join((ROOT / "docs/connect" / page).read_text() for page in ("devices.md", "records.md"))
-    rows = [row for row in (ROOT / "bridge/devices/model/keys.c").read_text().splitlines() if not re.search(r'drivers = "(?!modbus|thingspro)', row)]
-    keys = re.findall(r'KEY\(\w+, (\w+), [A-Z]+\)|\{ "(\w+)", KEY_', "\n".join(rows))
-    assert len(keys) > 30 and [key for key in map("".join, keys) if f"`{key}`" not in manual] == []
+    rows = [row for row in (ROOT / "bridge/devices/rows.h").read_text().splitlines() if not re.search(r'"driver=(?!modbus|thingspro)', row)]
+    keys = re.findall(r"^ +F\(\w+, (\w+),", "\n".join(rows), re.MULTILINE)
+    assert len(keys) > 30 and [key for key in keys if f"`{key}`" not in manual] == []

@@ -76,9 +76,9 @@ def errors(folder, settings):
 
 
 def core_fields(schemas):
-    """Without the copies of a section: zones repeat the top level, and wss has all that the other listeners have."""
+    """Without the copies of a section: zones repeat the top level, and wss has all that the other listeners have. Devices need a driver."""
     return [(path, field, wrap) for path, field, wrap in fields(schemas["settings"])
-            if path[0] != "zones" and (path[0] != "listeners" or (path[1] == "wss" and "authentication" not in path))]
+            if path[0] not in ("zones", "devices", "device_templates") and (path[0] != "listeners" or (path[1] == "wss" and "authentication" not in path))]
 
 
 def test_check_refuses_a_value_of_the_wrong_kind_for_every_key(schemas, tmp_path):
@@ -96,6 +96,20 @@ def test_check_refuses_a_value_of_the_wrong_kind_for_every_key(schemas, tmp_path
         assert len(unreported) < len(batch), [path for path, _ in unreported]
         if unreported:    # the section of a feature is read only when the rest of the file loads
             batches.append(unreported)
+
+
+def test_check_refuses_a_value_of_the_wrong_kind_for_every_key_of_a_device(schemas, tmp_path):
+    devices, keys = {}, []
+    for path, field, _ in fields(schemas["settings"]["properties"]["devices"], ("devices",)):
+        device = schemas["settings"]["properties"]["devices"]["x-fields"]["additionalProperties"]["properties"][path[2]]
+        driver = (field.get("x-when") or device.get("x-when") or {"driver": {"enum": ["modbus"]}})["driver"]["enum"][0]
+        wrong = functools.reduce(lambda value, name: {name: value}, reversed(path[2:]), {"wrong": {}})
+        address = {"endpoint": f"127.0.0.1:{len(keys) + 1}"} if driver == "modbus" else {}
+        devices[f"d{len(keys)}"] = {"driver": driver, "topic": f"t{len(keys)}", **address, **wrong}
+        keys.append(".".join(("devices", f"d{len(keys)}", *path[2:])))
+    found = "\n".join(errors(tmp_path, {"devices": devices}))
+    assert len(keys) > 70 and "unknown key" not in found
+    assert [key for key in keys if f" {key}: " not in found] == []
 
 
 def merged_over_selectors(settings, tried):

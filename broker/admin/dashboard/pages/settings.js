@@ -17,7 +17,7 @@ const SECTION_FIRST = { mqtt: ["max_packet_size", "max_clientid_len", "max_topic
 const LISTENER_STATUS = ["id", "type", "name", "number", "status", "node_status"];
 const FILE_ONLY = ["node", "cluster"];
 const SETTINGS_FOUND = 20;
-const WITH_OWN_PAGE = ["listeners", "connectors", "actions", "sources", "authentication", "rewrite", "exhook"];
+const WITH_OWN_PAGE = ["listeners", "connectors", "actions", "sources", "authentication", "rewrite", "exhook", "devices", "device_templates"];
 const AUTHN_HELP = "true: clients also need a password or a token. Choose false if a required client certificate is the login.";
 
 const listenerPath = (id) => `/listeners/${encodeURIComponent(id)}`;
