@@ -2,6 +2,7 @@
 #include "bridge/queue/sink_loss.h"
 
 #include "bridge/queue/sink.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/lib/base/text/log_refusals.h"
 #include "broker/loss/message_loss.h"
 
@@ -27,6 +28,8 @@ void sink_report_loss(struct sink *s, enum sink_loss why, uint64_t count)
                             .client_id = view_of(s->id), .is_quiet = why <= SINK_LOSS_NEWEST),
                  "action_records_dropped action=%s count=%llu reason=%s", s->id, (unsigned long long)count,
                  losses[why].reason);
+    if (count > 0 && (why == SINK_LOSS_OLDEST || why == SINK_LOSS_EXPIRED))
+        parts_stream_note_drop(sinks_broker(), s->id);
     sink_count(&s->dropped, count);
     sink_count(losses[why].counter, count);
 }

@@ -8,6 +8,7 @@
 #include "bridge/rules/point_identity.h"
 #include "bridge/rules/rule_event.h"
 #include "broker/core/hook.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "conf/settings/conf.h"
 
 /* Never NULL: the configuration may yet name it. */
@@ -72,6 +73,7 @@ static enum sink_outcome put_result(struct sink *s, const struct action_call *ca
 static enum action_outcome run(const void *state, const struct action_call *call)
 {
     struct sink *s = (struct sink *)(uintptr_t)state;
+    enum sink_outcome outcome;
 
     if (action_relay_came_from(s->id))
         return ACTION_DONE;
@@ -81,7 +83,9 @@ static enum action_outcome run(const void *state, const struct action_call *call
         markers_note_loss(call->worker, s, LOSS_RULE_FAILED);
         return ACTION_FAILED;
     }
-    switch (put_result(s, call)) {
+    outcome = put_result(s, call);
+    parts_stream_note_action(call->worker, s->id, outcome == SINK_TAKEN);
+    switch (outcome) {
     case SINK_TAKEN:
         return ACTION_DONE;
     case SINK_OUT_OF_SERVICE:

@@ -165,7 +165,7 @@ static void put_message(struct buffer *out, json_t *row)
     json_t       *text =
         is_decoded ? json_stringn(buffer_len(&bytes) ? buffer_view(&bytes).p : "", buffer_len(&bytes)) : NULL;
 
-    buffer_printf(out, "%s ", json_text_at(row, "stored_at"));
+    buffer_printf(out, "%s ", json_text_at(row, json_object_get(row, "made_at") ? "made_at" : "stored_at"));
     ctl_print_value(out, json_object_get(row, "topic"));
     buffer_printf(out, text ? " " : " base64:");
     ctl_print_value(out, text ? text : json_object_get(row, "payload"));
@@ -230,9 +230,12 @@ void ctl_streams_read(const struct ctl_request *r, struct ctl_reply *reply)
         ctl_fail(reply,
                  "Error: the options are --topic, --key, --start, --end, --limit and --cursor, each with a value.");
     } else if ((answer = read_first_matches(r, reply, buffer_view(&query)))) {
-        const char *cursor = next_cursor(answer);
+        const char *cursor = next_cursor(answer),
+                   *oldest_at = json_text_at(json_object_get(answer, "meta"), "oldest_at");
 
         ctl_print_rows(r, reply, json_incref(answer), cursor ? "No messages so far." : "No messages.", put_message);
+        if (*oldest_at && !r->json)
+            buffer_printf(&reply->text, "The stream reaches back to what it stored at %s.\n", oldest_at);
         if (cursor && !r->json)
             buffer_printf(&reply->text, "To read on, repeat the command with --cursor %s\n", cursor);
         json_decref(answer);

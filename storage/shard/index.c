@@ -226,7 +226,7 @@ static bool is_served(const struct filter *f, struct view served)
 static bool takes(struct filter *f, const struct stored_message *m, struct view served)
 {
     if (f->is_collection)
-        return !(collection_index_of(f)->rules.flags & COLLECTION_DEAD_LETTERS);
+        return !(collection_index_of(f)->rules.flags & (COLLECTION_DEAD_LETTERS | COLLECTION_PARTS));
     if (UNLIKELY(filter_is_left(f)) || (served.len && is_served(f, served)))
         return false;
     if (m->flags & STORED_QOS && m->flags & STORED_SERVED)
@@ -241,6 +241,11 @@ struct recipients {
     bool        only_groups; /* `groups` names the only filters that get it, instead of those that have it already */
     bool        is_due;      /* it was delayed */
 };
+
+static bool names_parts_stream(bool only_groups, struct view groups)
+{
+    return UNLIKELY(only_groups) && pub_groups_have(groups, stable_hash(VIEW(PARTS_TEXT)));
+}
 
 /* A dead letter that returns to its queue does not replace a newer value. */
 static bool is_recipient(struct shard *s, struct filter *f, const struct stored_message *m, const struct recipients *r)
@@ -280,7 +285,8 @@ static enum pub_result index_for(struct shard *s, const struct apply_context *at
     /* [MQTT-3.3.2-5]. A message that the default expiry has ended goes on to its readers, which count the loss. */
     if (has_expired(m, at->time_ms) && !m->has_default_expiry)
         return PUB_NOBODY;
-    count = match_topic(&s->filters.match, m->topic, &found);
+    count = match_topic(&s->filters.match,
+                        names_parts_stream(r->only_groups, r->groups) ? VIEW(PARTS_FILTER) : m->topic, &found);
     if (count == 0 && !is_retained)
         return PUB_NOBODY;
 
@@ -406,7 +412,8 @@ static void tell_groups(struct shard *s, const struct pub_item *item, unsigned n
     struct filter *const *found = NULL;
     size_t                count = 0;
 
-    if (s->filters.shared_count > 0 && !(item->flags & PUB_RECEIPT_ONLY))
+    if (s->filters.shared_count > 0 && !(item->flags & PUB_RECEIPT_ONLY) &&
+        !names_parts_stream(item->flags & PUB_ONLY_GROUPS, item->groups))
         count = match_topic(&s->filters.match, item->message.topic, &found);
     for (size_t i = 0; i < count; i++) {
         if (found[i]->kind != KIND_SHARED || has_ended(found[i]) || !takes(found[i], &item->message, item->groups))

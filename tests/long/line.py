@@ -5,6 +5,7 @@ through every node and the cloud, and are sent again through the others. The run
 
 - a command is written twice, or its answer does not tell the truth;
 - an acknowledged part does not reach the cloud with its values, or two copies have different IDs;
+- the stream _parts of the cloud or of the gateways lacks a part;
 - the cloud's "complete until" passes a part that has not arrived;
 - the line stands still although two nodes run.
 
@@ -14,6 +15,7 @@ Each part must then have a record with its own values, or a marked one, or be re
 from __future__ import annotations
 
 import argparse
+import base64
 import itertools
 import json
 import os
@@ -34,7 +36,7 @@ from support.devices.station import FIRST_SERIAL, ModbusStation, OpcUaStation, P
 from support.faults.partition import SplittableCluster
 from support.mqtt.mqtt_raw import Client, Closed, Silence
 from support.nodes.broker import BrokerFailed
-from support.nodes.ctl import ask
+from support.nodes.ctl import ask, ok
 from support.nodes.devices import command
 from support.nodes.edge import mqtt
 from support.nodes.fleet import Fleet, GatewayNode, join, passwords
@@ -86,6 +88,18 @@ class Commands:
             self._ends.set()
             for sender in senders:
                 sender.join()
+
+
+def kept_parts(broker: Any, device: str) -> set[tuple[str, int]]:
+    """The IDs and serials in the stream _parts."""
+    parts, cursor = set(), []
+    while True:
+        page = json.loads(ok(broker, "streams", "read", "_parts", "--topic", f"{SITE}/{device}/records/part", "--limit", "1000", "--json", *cursor))
+        records = [json.loads(base64.b64decode(row["payload"])) for row in page["data"]]
+        parts |= {(record["id"], record["values"]["serial"]) for record in records}
+        if not page["meta"]["hasnext"]:
+            return parts
+        cursor = ["--cursor", page["meta"]["cursor"]]
 
 
 class Ledger:
@@ -165,6 +179,15 @@ class Ledger:
             assert last == plc.made()[-1], name
             marks = Counter(mark for r in records for mark in (r["quality"], *r.keys() & {"gap"}, *["missed"] * r.get("missed", 0)))
             print(f"{name}: {len(plc.made())} parts, {len(plc.given_up)} given up; records {dict(marks)}")
+
+    def check_streams(self, gateway: Any, is_patient: bool) -> None:
+        """The record of a part that was given up may be in the stream of the gateways alone."""
+        for name, plc in self.plcs.items():
+            arrived = {(record["id"], record["values"]["serial"]) for record in self.arrivals[name]}
+            assert kept_parts(self.fleet.cloud, name) == arrived, name
+            if is_patient:
+                assert kept_parts(gateway, name) == arrived, name
+            assert {serial for _, serial in kept_parts(gateway, name)} >= set(plc.acknowledged()) & set(self.records[name]), name
 
     def check_commands(self, commands: Commands) -> None:
         writes = Counter((name, value) for name, plc in self.plcs.items() for value in plc.writes())
@@ -264,6 +287,7 @@ def run(faults: int, seed: int, impatient: bool = False) -> None:
         ledger.wait(lambda: [row["state"] for row in fleet.api.get("/federation/sites/basel/devices").json] == ["online"] * len(plcs))
         print(ledger.summary())
         (ledger.check_impatient_parts if impatient else ledger.check_parts)()
+        ledger.check_streams(plant.nodes[0], not impatient)
         ledger.check_commands(commands)
 
 

@@ -24,6 +24,7 @@ struct device_message {
     bool        retain;
     bool        is_reading;
     bool        is_part;     /* the record of a part */
+    bool        is_awaited;  /* its PLC waits for the acknowledgement */
     bool        cannot_wait; /* nobody keeps it if it is refused, so a full receiver drops only its own copy */
 };
 

@@ -7,6 +7,7 @@
 #include "bridge/devices/service/ownership.h"
 #include "bridge/devices/service/process.h"
 #include "broker/core/receipts/hold.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/hash.h"
 #include "broker/lib/base/log.h"
@@ -16,6 +17,8 @@
 #include "broker/lib/expr/json_text.h"
 
 constexpr uint32_t ALARM_AFTER_MS = 3000;
+constexpr uint32_t STREAM_WAIT_MS = 10'000; /* after a start, for the stream of parts */
+constexpr uint32_t STREAM_POLL_MS = 10;
 
 struct record {
     struct record                *next;
@@ -32,10 +35,13 @@ struct record {
     struct buffer readings;     /* the answers to all reads of this part's values */
     uint32_t     *unread;       /* positions among the values: those of the next read */
     uint32_t      unread_count;
-    struct buffer values_json, trigger_json;
+    struct buffer values_json, trigger_json, key_json;
     struct buffer polled_json; /* without `acknowledge`: the trigger at its last edge */
     enum quality  quality;     /* of the values */
-    bool          has_receiver;
+    bool          has_receiver; /* the stream of parts is one, where it exists */
+
+    uint64_t started_ms;
+    bool     awaits_stream; /* the work of HANDSHAKE_STORING has not begun */
 };
 
 static const struct tag *value_tags(const struct record *r)
@@ -57,6 +63,7 @@ static void free_record(struct record *r)
     buffer_fini(&r->readings);
     buffer_fini(&r->values_json);
     buffer_fini(&r->trigger_json);
+    buffer_fini(&r->key_json);
     buffer_fini(&r->polled_json);
     free(r->unread);
     free(r);
@@ -105,12 +112,6 @@ static void on_id_saved(void *record, enum status st, UNUSED void *worker)
     end_reply(r);
 }
 
-/* Whether something keeps the record that was just published. */
-static bool has_home(const struct record *r)
-{
-    return r->has_receiver;
-}
-
 static void count_record(const struct record *r)
 {
     const struct handshake *h = &r->handshake;
@@ -128,7 +129,7 @@ static void on_message_stored(void *record, bool stored)
     r->outcome.is_stored &= stored;
     if (!stored)
         note_failure(r, "its message could not be stored", "");
-    if (r->outcome.is_stored && has_home(r)) {
+    if (r->outcome.is_stored && r->has_receiver) {
         count_record(r);
     } else if (r->outcome.is_stored && h->settings.acknowledges) {
         r->outcome.is_stored = false;
@@ -216,8 +217,10 @@ static void write_payload(const struct record *r, struct buffer *json)
 
     buffer_append_view(json, VIEW("{\"id\":\""));
     hex_append(json, r->handshake.id.bytes, sizeof(r->handshake.id.bytes));
-    buffer_printf(json, "\",\"trigger\":%.*s%.*s", VIEW_ARG(buffer_view(&r->trigger_json)),
-                  VIEW_ARG(buffer_view(&r->values_json)));
+    buffer_printf(json, "\",\"trigger\":%.*s", VIEW_ARG(buffer_view(&r->trigger_json)));
+    if (r->settings->key)
+        buffer_printf(json, ",\"key\":%.*s", VIEW_ARG(buffer_view(&r->key_json)));
+    buffer_append_view(json, buffer_view(&r->values_json));
     record_write_quality(marks->doubt && r->quality == QUALITY_GOOD ? QUALITY_UNCERTAIN : r->quality, json);
     if (marks->doubt)
         buffer_printf(json, ",\"reason\":\"%s\"", marks->doubt);
@@ -231,7 +234,7 @@ static void publish_record(struct record *r)
 {
     const struct device_settings *s = r->device->settings;
     struct buffer                 topic = { 0 }, json = { 0 };
-    struct device_message         m = { .qos = s->qos == 2 ? 2 : 1, .is_part = true };
+    struct device_message         m = { .qos = s->qos == 2 ? 2 : 1, .is_part = true, .is_awaited = r->settings->acknowledge != nullptr };
 
     buffer_printf(&topic, "%s/records/%s", s->topic, r->settings->name);
     write_payload(r, &json);
@@ -265,6 +268,12 @@ static void begin_work(struct record *r)
     r->outcome = (struct handshake_outcome){ 0 };
     if (state == HANDSHAKE_IDLE || state == HANDSHAKE_PAUSING) {
         wake_after(r, handshake_delay_ms(&r->handshake));
+        return;
+    }
+    r->awaits_stream = state == HANDSHAKE_STORING && clock_monotonic_ms() < r->started_ms + STREAM_WAIT_MS &&
+                       parts_stream_is_starting(service_worker());
+    if (r->awaits_stream) {
+        wake_after(r, STREAM_POLL_MS);
         return;
     }
     r->awaited++; /* a reply may come at once */
@@ -336,8 +345,9 @@ static void take_values(struct record *r)
     buffer_append_view(&hashed, buffer_view(&r->values_json));
     record_write_quality(r->quality, &hashed);
     r->outcome.values = hash_bytes_seeded(hashed.data, buffer_len(&hashed), 0);
+    buffer_clear(&r->key_json);
     if (s->key)
-        r->outcome.key = signal_of_answer(buffer_view(&r->readings), value_tags(r), s->key_position, nullptr).hash;
+        r->outcome.key = signal_of_answer(buffer_view(&r->readings), value_tags(r), s->key_position, &r->key_json).hash;
     buffer_fini(&hashed);
     free(is_bad);
 }
@@ -364,6 +374,10 @@ static void on_wake(UNUSED evutil_socket_t fd, UNUSED short what, void *record)
     worker_awake(service_worker());
     (void)event_del(r->wake);
     assert(r->awaited == 0);
+    if (r->awaits_stream) {
+        begin_work(r);
+        return;
+    }
     if (!r->outcome.failure)
         complete_outcome(r);
     failure = handshake_advance(&r->handshake, &r->outcome, clock_monotonic_ms());
@@ -408,6 +422,8 @@ void records_note_reading(const struct model *m, uint32_t tag, bool has_gap)
 void records_start(struct live_device *d)
 {
     assert(!d->records);
+    if (d->settings->record_count > 0)
+        parts_stream_prepare(service_worker()->broker);
     for (uint32_t i = d->settings->record_count; i-- > 0;) {
         const struct record_settings *s = &d->settings->records[i];
         struct record                *r = mem_zalloc(sizeof(*r));
@@ -422,6 +438,7 @@ void records_start(struct live_device *d)
         r->next = d->records;
         r->device = d;
         r->settings = s;
+        r->started_ms = clock_monotonic_ms();
         r->wake = evtimer_new(service_worker()->base, on_wake, r);
         r->unread = mem_alloc(s->tags.count * sizeof(*r->unread));
         handshake_init(&r->handshake, settings,

@@ -19,6 +19,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/limits/burst_room.h"
 #include "broker/core/receipts/hold.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/core/receipts/sync_pace.h"
 #include "broker/core/routing/publish.h"
 #include "broker/lib/base/clock.h"
@@ -118,7 +119,7 @@ bool service_publish(const struct device_message *m, struct view props)
                                  .origin = ORIGIN_DEVICE,
                                  .is_record = !m->cannot_wait,
                                  .is_part = m->is_part };
-    bool                   is_accepted = publish_request(w, &r).reason < RC_UNSPECIFIED_ERROR;
+    bool                   is_accepted = parts_stream_publish(w, &r, m->is_awaited).reason < RC_UNSPECIFIED_ERROR;
 
     life.has_unstored |= r.is_unstored;
     arena_reset(&w->arena);

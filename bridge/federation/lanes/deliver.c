@@ -16,6 +16,7 @@
 #include "bridge/federation/routing/grants.h"
 #include "bridge/queue/sink.h"
 #include "broker/core/broker.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/core/routing/admission.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/routing/screening.h"
@@ -291,7 +292,7 @@ static enum fed_delivery publish_record(struct fed_session *s, enum lane lane, u
         return FED_IGNORED;
     }
     fed_capture_set_arrival(&arrival);
-    outcome = publish_request(w, request);
+    outcome = parts_stream_publish(w, request, true);
     fed_capture_set_arrival(NULL);
     if (UNLIKELY(s->is_first) && s->policy->is_managed && outcome.reason == RC_NO_MATCHING_SUBSCRIBERS &&
         !outcome.deferred && fed_grants_is_backlog(s, lane))

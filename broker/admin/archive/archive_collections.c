@@ -9,8 +9,11 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/stream/collection_spec.h"
 #include "broker/core/durable/stream/stream_worker.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/base/mem.h"
+#include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "conf/settings/conf.h"
 #include "storage/shard/collection/annex.h"
 
@@ -59,6 +62,16 @@ static bool export_messages(const struct exporter *e, struct collection *c, bool
     return st == ST_OK;
 }
 
+/* An archive has no alarm that could end the pin, so such a stream keeps its records for good. */
+static json_t *exported_fields(const struct broker *b, const struct collection *c)
+{
+    json_t *fields = collection_to_stored_json(c);
+
+    if (c->is_discardable && parts_stream_is_pinned(b))
+        (void)json_object_set_new(fields, "discardable", json_false());
+    return fields;
+}
+
 bool collections_export(struct broker *b, archive_fields_fn *fields, archive_line_fn *put, void *arg)
 {
     const struct exporter  e = { b, fields, put, arg };
@@ -71,7 +84,7 @@ bool collections_export(struct broker *b, archive_fields_fn *fields, archive_lin
 
         if (for_repairs && c->rules.id == for_repairs->rules.id)
             continue;
-        is_whole = put(arg, json_pack("{s:{s:s, s:o}}", "collection", "kind", collection_kind_name(c->kind), "fields", collection_to_stored_json(c))) &&
+        is_whole = put(arg, json_pack("{s:{s:s, s:o}}", "collection", "kind", collection_kind_name(c->kind), "fields", exported_fields(b, c))) &&
                    (!b->durable || (export_messages(&e, c, false) && (c->kind == COLLECTION_STREAM || export_messages(&e, c, true))));
     }
     collection_unref(for_repairs);
@@ -133,12 +146,37 @@ enum status collection_import_end(struct collection_import **import, enum status
     if (!i)
         return so_far;
     so_far = flush(i, so_far);
-    if (so_far != ST_OK && i->collection)
+    if (so_far != ST_OK && i->collection && !(i->collection->rules.flags & COLLECTION_PARTS))
         (void)!collection_delete_wait(i->broker, i->collection);
     collection_unref(i->collection);
     free(i);
     *import = NULL;
     return so_far;
+}
+
+/* The broker may have created the stream of parts already. It then gains the records, and the fields if it is discardable. */
+static enum status begin_parts(struct collection_import *import, const char *path)
+{
+    struct collection *own = collection_find(import->broker, COLLECTION_STREAM, VIEW(PARTS_STREAM));
+    enum status        st;
+
+    if (own) {
+        struct buffer why = { 0 };
+        json_t       *fields = collection_to_json(own->is_discardable ? import->collection : own);
+
+        collection_unref(import->collection);
+        import->collection = collection_revised(own, fields, &why);
+        json_decref(fields);
+        buffer_fini(&why);
+    }
+    if (!node_state_all_know(import->broker->state, LINK_FEATURE_0_9)) {
+        log_error(NULL, "archive_refused path=%s reason=\"%s\"", path, "its records of parts need feature level 18");
+        st = ST_UNSUPPORTED;
+    } else {
+        st = import->collection ? collection_put_wait(import->broker, import->collection, !own) : ST_INVALID;
+    }
+    collection_unref(own);
+    return st;
 }
 
 enum status collection_import_begin(struct collection_import **import, struct broker *b, const json_t *o,
@@ -162,6 +200,8 @@ enum status collection_import_begin(struct collection_import **import, struct br
     (*import)->collection = collection_of_line(o, conf->profile == CONF_PROFILE_SECURE, &why);
     conf_unref(conf);
     buffer_fini(&why);
+    if ((*import)->collection && (*import)->collection->rules.flags & COLLECTION_PARTS)
+        return begin_parts(*import, path);
     st = (*import)->collection ? collection_put_wait(b, (*import)->collection, true) : ST_INVALID;
     if (st != ST_EXISTS)
         return st;

@@ -18,6 +18,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/durable/stream/collection_spec.h"
 #include "broker/core/durable/stream/stream_worker.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/store/node_state.h"
@@ -33,12 +34,20 @@ static enum collection_kind kind_of(const struct call *c)
     return strstr(c->route->path, "queue") ? COLLECTION_QUEUE : COLLECTION_STREAM;
 }
 
+static bool has_parts_stream(const struct call *c)
+{
+    struct collection *found = collection_find(c->broker, kind_of(c), VIEW(PARTS_STREAM));
+
+    collection_unref(found);
+    return found && c->broker->durable;
+}
+
 /* False after an answer, as for the next two. What exists can be seen and deleted in any case. */
 static bool is_available(struct call *c, bool creates)
 {
     const char *why = collections_unavailable(c->broker, c->conf, kind_of(c));
 
-    if (!why || (!creates && collections_count(c->broker, kind_of(c)) > 0))
+    if (!why || has_parts_stream(c) || (!creates && collections_count(c->broker, kind_of(c)) > 0))
         return true;
     reply_error(c, 503, "SERVICE_UNAVAILABLE", "%s", why);
     return false;
@@ -118,7 +127,7 @@ void api_collections(struct call *c)
 
     if (!is_available(c, false))
         return;
-    if (after.len > 0 && after.p[0] != '/' && !collection_name_is_valid(after)) {
+    if (after.len > 0 && after.p[0] != '/' && !view_eq_str(after, PARTS_STREAM) && !collection_name_is_valid(after)) {
         reply_error(c, 400, "BAD_REQUEST", "cursor: must be the meta.cursor of an earlier answer");
         return;
     }
@@ -157,7 +166,8 @@ static bool is_acceptable(struct call *c, const struct collection *made, bool is
         reply_error(c, 400, "BAD_REQUEST", "%.*s", VIEW_ARG(buffer_view(why)));
     else if (is_new && made->kind == COLLECTION_QUEUE && made->key && !(made->rules.flags & COLLECTION_LAST_VALUE))
         reply_error(c, 400, "BAD_REQUEST", "key_expression: only a last-value queue has one");
-    else if (is_new && made->name.p[0] == '/' && made->kind == COLLECTION_QUEUE && !is_older_route(c))
+    else if (is_new && (made->rules.flags & COLLECTION_PARTS ||
+                        (made->name.p[0] == '/' && made->kind == COLLECTION_QUEUE && !is_older_route(c))))
         reply_error(c, 400, "BAD_REQUEST", "name: must begin with a letter or digit");
     else if (json_object_get(c->body, "data_retention_period") && made->rules.retention_ms < 1000)
         reply_error(c, 400, "BAD_REQUEST", "data_retention_period: must be at least 1s. Give a unit, as in 30d.");
@@ -271,7 +281,10 @@ void api_collection_delete(struct call *c)
 {
     struct collection *found = named(c, false);
 
-    if (found && is_done(c, collection_delete_wait(c->broker, found)))
+    if (found && found->rules.flags & COLLECTION_PARTS)
+        reply_error(c, 400, "BAD_REQUEST",
+                    "The stream " PARTS_STREAM " is built in. To free its space, set its data_retention_period.");
+    else if (found && is_done(c, collection_delete_wait(c->broker, found)))
         reply_nothing(c);
     collection_unref(found);
 }
@@ -358,6 +371,9 @@ void api_collection_metrics(struct call *c)
                                "newest_at", stamp_json(own.newest_us), "retention_period",
                                retention_ms == UINT64_MAX ? json_string("infinity") : json_integer((json_int_t)retention_ms));
 
+        if (found->rules.flags & COLLECTION_PARTS)
+            (void)json_object_set_new(o, "discards",
+                                      json_boolean(found->is_discardable && !parts_stream_is_pinned(c->broker)));
         if (reach_ms)
             (void)json_object_set_new(o, "reaches_back_to", json_time(reach_ms));
         if (found->kind == COLLECTION_QUEUE)
@@ -376,7 +392,10 @@ static json_t *message_row(const struct collection *of, const struct message *m,
                                  base64_json((struct view){ message_payload(m).p, shown_bytes }), "payload_bytes",
                                  (json_int_t)m->payload_len, "ts", (json_int_t)stream_stamp_to_unix(a.ts_us), "stored_at", stamp_json(a.ts_us), "key",
                                  key.p ? json_text(key) : json_null());
+    uint64_t     made_ms = of->rules.flags & COLLECTION_PARTS ? parts_stream_time_ms(m) : 0;
 
+    if (made_ms)
+        (void)json_object_set_new(row, "made_at", json_time(made_ms));
     api_set_sender(row, m);
     return row;
 }
@@ -427,13 +446,16 @@ static void reply_with_messages(struct call *c, struct collection *of, const str
     enum status         st = stream_query_run(c->broker, of, q, add_message, &page, &cursor);
     bool                has_next = buffer_len(&cursor) > 0;
     bool                is_truncated = has_next && json_array_size(page.rows) < page.limit;
+    bool                shows_reach = of->kind == COLLECTION_STREAM && !has_next && json_array_size(page.rows) == 0;
+    struct collection_figures sum = { 0 };
 
     if (st == ST_INVALID)
         reply_error(c, 400, "BAD_REQUEST", "cursor: must be the meta.cursor of an earlier answer");
-    else if (is_done(c, st))
+    else if (is_done(c, st) && (!shows_reach || sum_up(c, of, false, &sum, nullptr)))
         reply_json(c, 200,
-                   json_pack("{s:O, s:o*, s:{s:b, s:o*}}", "data", page.rows, "truncated", is_truncated ? json_true() : NULL,
-                             "meta", "hasnext", has_next, "cursor", has_next ? json_text(buffer_view(&cursor)) : NULL));
+                   json_pack("{s:O, s:o*, s:{s:b, s:o*, s:o*}}", "data", page.rows, "truncated", is_truncated ? json_true() : NULL,
+                             "meta", "hasnext", has_next, "cursor", has_next ? json_text(buffer_view(&cursor)) : NULL,
+ "oldest_at", sum.oldest_us ? stamp_json(sum.oldest_us) : NULL));
     json_decref(page.rows);
     buffer_fini(&cursor);
 }

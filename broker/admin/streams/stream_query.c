@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "broker/core/durable/stream/stream_worker.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/topic.h"
 #include "storage/shard/collection/annex.h"
@@ -13,6 +14,8 @@ enum {
     SKIPPED_BYTES_MAX = 32 * MIB, /* so that no page keeps a handler from other requests */
     FIRST_BATCH = 32,             /* ordinals */
 };
+
+constexpr uint64_t CLOCK_LEAD_US = UINT64_C(24) * 3600 * 1'000'000; /* of a gateway's clock, which dates its parts */
 
 /*
  * A scan reads ahead, and it is not known how much of a shard a page needs. So the shard is read in batches, each twice as long as
@@ -106,6 +109,19 @@ static struct shard_scan *oldest_shard(struct shard_scan *all, unsigned count)
     return oldest;
 }
 
+/* The records of parts are found by the time of the part, which can be long before they were stored. */
+static bool is_by_part_time(const struct stream_query *q, const struct collection *c)
+{
+    return c->rules.flags & COLLECTION_PARTS && (q->start_us != STREAM_EARLIEST || q->end_us != STREAM_LATEST);
+}
+
+static bool is_made_in_range(const struct stream_query *q, const struct message *m)
+{
+    uint64_t made_us = parts_stream_time_ms(m) * 1000;
+
+    return made_us >= q->start_us && made_us < q->end_us;
+}
+
 static bool matches_query(const struct stream_query *q, const struct collection *c, const struct message *m)
 {
     struct annex a = annex_of_message(m);
@@ -113,7 +129,8 @@ static bool matches_query(const struct stream_query *q, const struct collection 
 
     if (q->key.p && (!key.p || !view_eq(key, q->key)))
         return false;
-    return !q->topic_filter.p || topic_matches(q->topic_filter, message_topic(m));
+    return (!q->topic_filter.p || topic_matches(q->topic_filter, message_topic(m))) &&
+           (!is_by_part_time(q, c) || is_made_in_range(q, m));
 }
 
 /* The start of each place follows the messages that have been passed. */
@@ -121,7 +138,9 @@ static enum status merge_shards(struct broker *b, struct survey *survey, const s
                                 stream_query_fn *add, void *arg, struct buffer *next_cursor)
 {
     struct shard_scan *all = mem_zalloc(survey->count * sizeof(*all)), *s;
-    uint64_t           end_stamp_us = q->end_us == STREAM_LATEST ? UINT64_MAX : stream_stamp_of_unix(q->end_us);
+    uint64_t           end_stamp_us = q->end_us == STREAM_LATEST || is_by_part_time(q, survey->collection)
+                                          ? UINT64_MAX
+                                          : stream_stamp_of_unix(q->end_us);
     size_t             skipped_bytes = 0;
     enum status        st = ST_OK;
 
@@ -151,7 +170,8 @@ enum status stream_query_run(struct broker *b, struct collection *c, const struc
                              void *arg, struct buffer *next_cursor)
 {
     bool               is_stream = c->kind == COLLECTION_STREAM;
-    struct survey_wish wish = { .from_us = q->start_us, .ensures = is_stream, .dead_letters = !is_stream };
+    uint64_t           lead_us = is_by_part_time(q, c) && q->start_us != STREAM_LATEST ? min_u64(q->start_us, CLOCK_LEAD_US) : 0;
+    struct survey_wish wish = { .from_us = q->start_us - lead_us, .ensures = is_stream, .dead_letters = !is_stream };
     struct survey      s;
     enum status        st = collection_survey_wait(b, c, wish, &s);
 

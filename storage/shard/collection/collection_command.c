@@ -49,7 +49,7 @@ bool collection_rules_get(struct cursor *c, struct collection_rules *r)
     r->max_count = read_le(c, 8);
     r->max_bytes = read_le(c, 8);
     r->retention_ms = read_le(c, 8);
-    if (r->id == 0 || r->max_count == 0 || r->flags >= COLLECTION_KEEPS_UNREAD << 1)
+    if (r->id == 0 || r->max_count == 0 || r->flags >= COLLECTION_PARTS << 1)
         return command_refuse(c);
     return !cursor_failed(c);
 }

@@ -17,6 +17,11 @@
 #define QUEUE_GROUP_PREFIX "$queue."
 #define QUEUE_INDEX_PREFIX "$share/" QUEUE_GROUP_PREFIX
 
+/* The built-in stream of the records of parts. It takes only messages that name it, whatever their topics. */
+#define PARTS_STREAM "_parts"
+#define PARTS_FILTER "$parts"
+#define PARTS_TEXT   STREAM_PREFIX PARTS_STREAM "/" PARTS_FILTER
+
 /* The text of an index, or of a subscription to a stream, without its first two levels. */
 struct view collection_text_filter(struct view text);
 /* The name of the stream or queue that has this index. */
@@ -30,6 +35,7 @@ enum collection_flags {
     COLLECTION_DEAD_LETTERS = 1 << 2, /* set by the shard */
     COLLECTION_KEEPS_UNREAD =
         1 << 3, /* a stream's retention spares what a durable reader has not read; from feature level 18 on */
+    COLLECTION_PARTS = 1 << 4, /* it is PARTS_STREAM; from feature level 18 on */
 };
 
 struct collection_rules {

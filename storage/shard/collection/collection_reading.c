@@ -121,7 +121,7 @@ static uint64_t retention_of(struct filter *f, const struct retention_caps *caps
 {
     const struct collection_rules *r = &collection_index_of(f)->rules;
 
-    if (r->flags & COLLECTION_LAST_VALUE)
+    if (r->flags & (COLLECTION_LAST_VALUE | COLLECTION_PARTS))
         return r->retention_ms;
     if (r->flags & COLLECTION_KEEPS_UNREAD) /* its own retention needs the cursors of its readers */
         return caps->stream_ms;

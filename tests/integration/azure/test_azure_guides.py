@@ -10,11 +10,11 @@ import pytest
 
 from support.azure import iot
 from support.azure.lake import Lake
+from support.devices.press import press_two_parts
 from support.devices.station import ModbusStation
 from support.nodes.broker import not_in_static_file
 from support.nodes.guide import blocks_of, missing_lines, run_guide
 from support.servers.modbus import Relay
-from support.waiting import eventually
 
 pytestmark = pytest.mark.slow
 
@@ -68,24 +68,6 @@ def test_lake_guide(cloud, name, tmp_path):
     [path] = [blob["name"] for blob in lake.blobs(name)]
     assert re.fullmatch(r"raw/dt=[\d-]+/hh=\d\d/events/[^/]+\.jsonl\.gz", path)
     assert_shown(tmp_path, gzip.decompress(lake.read(name, path)).decode())
-
-
-def press_two_parts(plc, relay, started):
-    """Each value stays until the driver has polled it."""
-    def show(**values):
-        plc.set(**values)
-        polls = len(relay.requests)
-        eventually(lambda: sum(request.count > 1 for request in relay.requests[polls:]) >= 3)
-
-    eventually(started.exists)
-    for count, steps in enumerate(([(85, 70), (245, 81), (475, 78), (555, 82), (525, 74)], [(95, 79), (515, 76)]), 1):
-        show(serial=4710 + count)
-        for torque, temperature in steps:
-            show(torque=torque, temperature=temperature)
-        plc.set(count=count)
-        eventually(lambda: count in plc.writes("count_ack"))
-        show(serial=0)
-        show(torque=0)
 
 
 @pytest.mark.xdist_group("lake")

@@ -1,8 +1,13 @@
 """The guides to a cluster work as printed."""
+import json
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
-from support.nodes.guide import run_guide
-from support.servers import modbus
+from support.devices.press import press_two_parts
+from support.devices.station import ModbusStation
+from support.nodes.guide import blocks_of, missing_lines, run_guide
+from support.servers.modbus import Relay
 
 
 @pytest.mark.slow
@@ -10,10 +15,20 @@ def test_three_nodes_guide(own_network, tmp_path):
     run_guide("deploy/three-nodes.md", tmp_path)
 
 
-def test_redundant_line_guide(own_network, tmp_path):
-    """It runs pymodbus."""
-    with modbus.server(5020, [2950]):
-        run_guide("deploy/redundant-line.md", tmp_path)
+def test_redundant_line_guide_with_the_parts_of_the_tracing_guide(own_network, tmp_path):
+    """It runs pymodbus. The lake is away, so its rows stay in the action's queue; test_azure_guides.py delivers them."""
+    (device, _), *rules, (streams, _), (find, shown), _ = blocks_of("connect/trace-a-part.md")
+    cloud = "".join(text for text, _ in rules).replace("entra.method = workload_identity", 'endpoint = "http://127.0.0.1:1/a", account_key = "a2V5"')
+    work = tmp_path / "work"
+    with ModbusStation() as plc, Relay(plc.port) as relay, ThreadPoolExecutor(1) as program:
+        pressing = program.submit(press_two_parts, plc, relay, work / "started")
+        run_guide("deploy/redundant-line.md", tmp_path, {
+            "PLC": f"127.0.0.1:{relay.port}", "TRACE_DEVICE": device, "TRACE_RULES": cloud, "TRACE_STREAMS": streams, "TRACE_FIND": find})
+        pressing.result()
+    found = (work / "found.txt").read_text()
+    assert missing_lines(shown, found) == [], found
+    assert json.loads((work / "lake.json").read_text())["metrics"]["received"] >= 2
+    assert "device_records_unreceived" not in (work / "alarms.json").read_text()
 
 
 @pytest.mark.slow

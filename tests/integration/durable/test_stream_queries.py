@@ -118,7 +118,7 @@ def test_a_search_reads_only_its_range_and_a_long_one_continues_on_the_next_page
     assert sizes == [65536, 900_000]
     assert ctl(broker, "streams", "read", "long", "--key", "last").stdout.split()[1:] == ["long/last", "2"]
     second = api.get("/stream/long/messages", limit=1).json["meta"]["cursor"]
-    assert ctl(broker, "streams", "read", "long", "--key", "first", "--cursor", second).stdout == "No messages.\n"
+    assert ctl(broker, "streams", "read", "long", "--key", "first", "--cursor", second).stdout.startswith("No messages.\nThe stream reaches back to")
 
 
 def test_a_wrong_query_names_its_parameter(broker):
@@ -138,7 +138,7 @@ def test_ctl_prints_a_line_for_each_message_and_says_how_to_read_on(broker):
     *lines, more = ctl(broker, *words).stdout.splitlines()
     assert [line.split(" ", 1)[1] for line in lines] == ["c/a&b one??[2J", "c/a&b base64:/w=="]
     assert ctl(broker, *words, *more.split()[-2:]).stdout.split(" ", 1)[1] == "c/a&b \n"
-    assert ctl(broker, "streams", "read", "c", "--end", "1").stdout == "No messages.\n"
+    assert ctl(broker, "streams", "read", "c", "--end", "1").stdout.startswith("No messages.\nThe stream reaches back to")
     refused = ctl(broker, "streams", "read", "c", "--key")
     assert refused.returncode == 1 and "each with a value" in refused.stdout + refused.stderr
 

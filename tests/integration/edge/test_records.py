@@ -20,6 +20,7 @@ from support.nodes.ctl import ok, run
 from support.nodes.devices import driver_pids
 from support.nodes.edge import NanomqFile
 from support.nodes.federation_peers import client, linking
+from support.nodes.releases import KEEP_ROLLBACK
 from support.opcua.plc import Plc, address, require_driver
 from support.opcua.station import Station
 from support.servers.authority import Authority
@@ -302,13 +303,13 @@ def test_nothing_is_acknowledged_while_the_disk_hangs(tmp_path: Path) -> None:
             await_parts(plc, 2)
 
 
-def test_a_part_waits_until_something_stores_its_record() -> None:
+def test_below_level_18_a_part_waits_until_something_stores_its_record() -> None:
     """A connected subscriber does not, and neither does the input of a window, a last-value stream or a rule that leaves it out."""
     window = """rule_engine.rules.count { sql = "SELECT count(*) AS n FROM 'plant/#' GROUP BY TumblingWindow(hour, 1)", actions = [{ function = console }] }"""
     rejects = f"""connectors.http.mes.url = "http://127.0.0.1:1"
         actions.http.mes {{ connector = mes, parameters {{ path = "/rejects", method = post }} }}
         rule_engine.rules.rejects {{ sql = "SELECT payload FROM '{TOPIC}' WHERE payload.quality = 'bad'", actions = ["http:mes"] }}"""
-    with ModbusStation() as plc, Broker("\n".join((STREAMS, window, rejects, plc.device("press", "plant/press", PATIENT)))) as broker, \
+    with ModbusStation() as plc, Broker("\n".join((KEEP_ROLLBACK, STREAMS, window, rejects, plc.device("press", "plant/press", PATIENT)))) as broker, \
             client(broker, "live", TOPIC) as live:
         ok(broker, "streams", "create", "latest", "plant/#", '{"is_lastvalue": true, "key_expression": "message.topic"}')
         plc.make(1)

@@ -1,11 +1,14 @@
 # shellcheck shell=bash disable=SC2034,SC2317
+# The variables TRACE_* have the blocks of trace-a-part.md.
 add_host_addresses
 CLOUD=127.0.0.1
 cat > mainspring.conf <<EOF
 federation { fleet.server = "localhost:8883", accept.up = ["plant/\${site}/#"] }
 listeners { tcp.default.bind = "$CLOUD:1883", ws.default.enable = false }, dashboard.listeners.http.bind = 0
 EOF
+echo "$TRACE_RULES" >> mainspring.conf
 start_broker
+eval "$TRACE_STREAMS"
 mainspring ctl admit scada --topic 'plant/#' --password change-me
 TOKEN=$(mainspring ctl sites invite basel)
 
@@ -14,6 +17,7 @@ TOKEN=$(mainspring ctl sites invite basel)
 cat >> nanomq.conf <<'EOF'
 mainspring { cluster.link.bind = "0.0.0.0:4370", dashboard.listeners.http.bind = "0.0.0.0:18083" }
 EOF
+printf 'mainspring {\n%s}\n' "$TRACE_DEVICE" >> nanomq.conf
 ln -s "$(type -P mainspring)" mainspring-edge
 gateway=1
 mainspring-edge() {
@@ -21,7 +25,7 @@ mainspring-edge() {
 }
 start_gateway() { gateway=$1 mainspring-edge start >> "node$1.log" 2>&1 & }
 for n in 1 2 3; do
-    sed "s/gw1@192.0.2.1/gw$n@192.0.2.$n/; s/0\.0\.0\.0/192.0.2.$n/g; s/192.0.2.10:502/127.0.0.1:5020/" nanomq.conf > node$n.conf
+    sed "s/gw1@192.0.2.1/gw$n@192.0.2.$n/; s/0\.0\.0\.0/192.0.2.$n/g; s/192.0.2.10:502/$PLC/" nanomq.conf > node$n.conf
     use_local_paths node$n.conf
     start_gateway $n
 done
@@ -39,6 +43,12 @@ retry has_moved
 #run mosquitto_rr
 retry prints 2800 mosquitto_sub -h $CLOUD -u scada -P change-me -t plant/basel/press/speed -C 1
 #run mosquitto_sub
+touch started    # the PLC waits for this
+retry prints 4712 mainspring ctl streams read curves
+retry prints 4712 mainspring ctl streams read _parts
+eval "$TRACE_FIND" > found.txt
+api /actions/azure_data_lake:parts/metrics > lake.json
+api '/alarms?activated=true' > alarms.json
 start_gateway "$lost"
 await_node "$lost"
 stop_nodes

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 start_broker
+#append mainspring.conf devices.press
 #append mainspring.conf streams.enable
-#append mainspring.conf rule_engine.rules.samples
 #append mainspring.conf connectors.azure_data_lake
 #append mainspring.conf rule_engine.rules.hot
 # shellcheck disable=SC2129 # the lines stand as in the guide
@@ -13,7 +13,7 @@ sed -i "s/container = plant/container = $CONTAINER/; s/192.0.2.10:502/$PLC/" mai
 touch started    # the PLC waits for this
 retry prints 4712 mainspring ctl streams read curves
 retry prints '"aggregated_upload.success":2' api /actions/azure_data_lake:parts/metrics
-#run mainspring ctl streams read parts
+#run mainspring ctl streams read _parts
 mainspring ctl streams read alarms > alarms.txt
 api '/stream/curves/messages?key=4711' > dashboard.json    # what the stream's page plots
 #append shown.json {

@@ -12,8 +12,12 @@ const CSV_BYTES_MAX = 200e6;
 const shortened = (text) => (text.length > 200 ? `${text.slice(0, 200)}…` : text);
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
 
+// The record of a part has its own time.
+const timeOf = (m) => m.made_at ?? m.stored_at;
+const areParts = (messages) => messages.some((m) => m.made_at);
+
 export const messageTable = (rows, nothing, ...moreColumns) => table([
-    ["Stored", (m) => when(m.stored_at)], ["Topic", (m) => m.topic], ["Key", (m) => m.key ?? ""],
+    [areParts(rows) ? "Made" : "Stored", (m) => when(timeOf(m))], ["Topic", (m) => m.topic], ["Key", (m) => m.key ?? ""],
     ["Payload", (m) => h("code", {}, shortened(payloadText(m.payload, m.payload_bytes)))], ...moreColumns,
 ], rows, nothing);
 
@@ -74,12 +78,12 @@ function csvFile(messages) {
     }
 
     if (names.length > COLUMNS_MAX) throw new Error(`The messages have more than ${COLUMNS_MAX} different fields. Choose fewer topics.`);
-    addLine(["stored_at", "topic", "key", "position", ...names]);
+    addLine([areParts(messages) ? "made_at" : "stored_at", "topic", "key", "position", ...names]);
     for (const m of messages) {
         const cells = names.map((name) => m.fields.get(name));
         const longest = Math.max(0, ...cells.filter(Array.isArray).map((list) => list.length));
 
-        for (let i = 0; i < Math.max(longest, 1); i++) addLine([m.stored_at, m.topic, m.key, longest ? i + 1 : null, ...cells.map((cell) => (Array.isArray(cell) ? cell[i] : cell))]);
+        for (let i = 0; i < Math.max(longest, 1); i++) addLine([timeOf(m), m.topic, m.key, longest ? i + 1 : null, ...cells.map((cell) => (Array.isArray(cell) ? cell[i] : cell))]);
     }
     return new Blob(["\ufeff", lines.join("")], { type: "text/csv" });
 }
@@ -105,7 +109,7 @@ const MEASURED = { fromZero: false, format: String };
 function curvePlot(m, name) {
     const list = m.fields.get(name);
     const reasons = m.fields.get("payload.incomplete");
-    const title = [m.topic, m.key && `key ${m.key}`, when(m.stored_at), Array.isArray(reasons) && `incomplete: ${reasons.join(", ")}`];
+    const title = [m.topic, m.key && `key ${m.key}`, when(timeOf(m)), Array.isArray(reasons) && `incomplete: ${reasons.join(", ")}`];
     const plot = chart(title.filter(Boolean).join(", "), [name], "", { ...MEASURED, byPosition: true });
 
     plot.show(Array.from(list, (value, i) => [i + 1, value]), Math.max(list.length - 1, 1));
@@ -113,8 +117,8 @@ function curvePlot(m, name) {
 }
 
 function timePlot(messages, name) {
-    const points = messages.filter((m) => m.fields.has(name)).map((m) => [m.ts / 1000, m.fields.get(name)]).sort(([a], [b]) => a - b);
-    const plot = chart("By the time of storing", [name], "", MEASURED);
+    const points = messages.filter((m) => m.fields.has(name)).map((m) => [m.made_at ? Date.parse(m.made_at) : m.ts / 1000, m.fields.get(name)]).sort(([a], [b]) => a - b);
+    const plot = chart(areParts(messages) ? "By the time of the part" : "By the time of storing", [name], "", MEASURED);
 
     plot.show(points, Math.max(points.at(-1)[0] - points[0][0], 1));
     return plot;
@@ -136,6 +140,7 @@ function messageReader(path, query) {
 
             reader.messages.push(...data.map((m) => ({ ...m, fields: fieldsOf(m) })));
             reader.hasMore = meta.hasnext;
+            reader.oldestAt = meta.oldest_at;
             filter.cursor = meta.cursor;
             count += data.length;
             bytes += data.reduce((sum, m) => sum + m.payload_bytes, 0);
@@ -153,10 +158,11 @@ async function downloadCsv(path, name, query) {
 
 export function messagesCard(path, name, query) {
     const input = (label, key, more) => field(label, h("input", { name: key, value: query[key], ...more }));
+    const verb = name === "_parts" ? "Made" : "Stored";
     const time = { type: "datetime-local", step: 1 };
     const results = h("div", {}, h("p.empty", {}, "Searching…"));
     const place = card("Messages", searchForm(`streams/${encodeURIComponent(name)}`,
-        input("Topic or filter", "topic"), input("Key", "key"), input("Stored from", "start", time), input("Stored before", "end", time)), results);
+        input("Topic or filter", "topic"), input("Key", "key"), input(`${verb} from`, "start", time), input(`${verb} before`, "end", time)), results);
     const reader = messageReader(path, query);
     let plotted;
 
@@ -176,7 +182,7 @@ export function messagesCard(path, name, query) {
                 h("button", { type: "button", onclick: act(place, () => downloadCsv(path, name, query)) }, "Download CSV")),
             plotted && (curves.size ? curvePlot(curves.has(chosen) ? chosen : [...curves].at(-1), plotted) : timePlot(messages, plotted)),
             hasMore && h("p", {}, `These are the first ${number(messages.length)} messages. `, h("button", { type: "button", onclick: act(place, readMore) }, "Load more")),
-            messageTable(messages, "No messages.", ...(curves.size > 1 ? [["", plotButton]] : []))));
+            messageTable(messages, reader.oldestAt ? `No messages. The stream reaches back to what it stored at ${when(reader.oldestAt)}.` : "No messages.", ...(curves.size > 1 ? [["", plotButton]] : []))));
     }
 
     async function readMore() {

@@ -63,7 +63,7 @@ function retentionForm(place, path, opened) {
     retention.input.required = true;
     submit(place, form, async () => {
         const latest = await get(path);
-        const changed = { ...latest, data_retention_period: retention.read() };
+        const changed = { ...latest, discardable: undefined, data_retention_period: retention.read() };
 
         others.check(shown(latest), {}, { Retention: retention.read() });
         return await isConfirmed(`Change the retention from ${shown(latest).Retention} to ${retention.read()}?`, "PUT", path, changed) && api("PUT", path, changed);
@@ -75,14 +75,16 @@ async function one(place, kind, name, query) {
     const k = kinds[kind], path = pathOf(kind, name);
     const [c, m] = await Promise.all([get(path), get(`${path}/metrics`)]);
     const own = kind === "queue" ? [["Dispatch strategy", c.dispatch_strategy], ["Redeliveries at most", c.max_redeliveries], ["Dead letters", number(m.dead_letters)]] : [];
+    const isBuiltIn = "discardable" in c;
     const older = kind === "queue" ? `$q${name}` : `$s/earliest${name}`;
 
-    const factsOf = (now) => facts([["Subscribe to", h("code", {}, name.startsWith("/") ? older : k.prefix + name)], ["Topic filter", c.topic_filter],
+    const factsOf = (now) => facts([...(isBuiltIn ? [["Discards its oldest", now.discards ? "at its share of the disk" : "no"]]
+        : [["Subscribe to", h("code", {}, name.startsWith("/") ? older : k.prefix + name)], ["Topic filter", c.topic_filter]]),
         ["Type", typeOf(c)], ["Key", c.key_expression], ["Retention", period(now.retention_period)], ["Messages", number(now.messages)], ["Bytes", number(now.bytes)],
         ["Oldest", time(now.oldest_at)], ["Newest", time(now.newest_at)], ["Lost to limits", number(now.dropped)], ...own]);
     const figures = h("div.figures", {}, factsOf(m));
 
-    place.append(crumbs(k.page, k.title, name), card("", figures, retentionForm(place, path, c), destroyButton(place, "Delete", `Delete ${name}?`, "DELETE", path, { next: k.page })));
+    place.append(crumbs(k.page, k.title, name), card("", figures, retentionForm(place, path, c), isBuiltIn ? "" : destroyButton(place, "Delete", `Delete ${name}?`, "DELETE", path, { next: k.page })));
     if (kind === "queue") return deadLetters(place, path, m.dead_letters);
     await replays(place, name);
     poll(place, 3000, async () => update(figures, factsOf(await get(`${path}/metrics`))));
@@ -108,6 +110,7 @@ async function all(place, kind, query) {
 
     if ((await get(`/${kind}s/config`)).enable === false) {
         place.append(intro, card("", h("p", {}, `${k.title} are off. `, button(place, "Turn on", () => api("PUT", `/${kind}s/config`, { enable: true })))));
+        if (kind === "stream" && await get(pathOf(kind, "_parts")).catch(() => false)) place.append(card("", h("a", { href: "#/streams/_parts" }, "Records of parts")));
         return;
     }
     const { data, meta } = await get(`/${kind}s`, { limit: 25, ...query });

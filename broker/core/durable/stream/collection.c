@@ -73,7 +73,9 @@ static struct collection *replace(struct collections *all, enum collection_kind 
         memmove(&list->items[at + 1], &list->items[at], (list->count++ - at) * sizeof(struct collection *));
         list->items[at] = c;
     }
-    atomic_fetch_add_explicit(&all->counts[kind], (size_t)(c != NULL) - (size_t)(old != NULL), memory_order_relaxed);
+    if (!view_eq_str(name, PARTS_STREAM))
+        atomic_fetch_add_explicit(&all->counts[kind], (size_t)(c != NULL) - (size_t)(old != NULL),
+                                  memory_order_relaxed);
     atomic_store_explicit(&all->version, version, memory_order_release);
     return old;
 }

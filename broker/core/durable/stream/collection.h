@@ -48,6 +48,7 @@ struct collection {
     struct view             text; /* of its indexes (collection_command.h) */
     struct collection_rules rules;
     bool                    gives_way; /* a subscription created it without a written retention, and nobody has edited it */
+    bool                    is_discardable; /* parts_stream.h */
     char                   *key_expression;
     struct variform        *key;              /* NULL: the key is the client ID */
     uint64_t                read_max_unacked; /* streams */
@@ -110,6 +111,7 @@ struct collection_list {
 struct collection_list collections_list(const struct broker *b);
 void                   collection_list_fini(struct collection_list *list);
 
+/* Without PARTS_STREAM, which no setting turns on or limits. */
 size_t collections_count(const struct broker *b, enum collection_kind kind);
 
 /* Whether the setting is false: none can be created, and those that exist keep working. */

@@ -407,10 +407,24 @@ void collection_append_only(struct worker *w, struct view text, const struct mes
 
     put_le(&name, stable_hash(text), 8);
     log_channel_add(
-        durable_channel(w, message_topic(m)), copy,
+        durable_channel(w, view_eq_str(text, PARTS_TEXT) ? VIEW(PARTS_FILTER) : message_topic(m)), copy,
         &(struct log_publish){ .served = buffer_view(&name), .only_groups = true, .matched = true, .ack = ack });
     buffer_fini(&name);
     message_unref(copy);
+}
+
+void collection_append_to(struct worker *w, const struct collection *c, const struct message *m,
+                          struct pending_ack *ack)
+{
+    struct annotation n = { .writer = current_writer(w, collections_version(w->broker)), .message = m };
+    struct buffer     sender = { 0 };
+
+    begin(&n, nullptr);
+    if (c->key)
+        add_key(&n, c);
+    annex_write(&sender, &(struct annex){ .origin_us = n.origin_us, .entries = buffer_view(&n.writer->entries), .sender = n.sender });
+    collection_append_only(w, c->text, m, buffer_view(&sender), ack);
+    buffer_fini(&sender);
 }
 
 void collection_move(struct worker *w, struct view text, const struct message *m, struct pending_ack *ack)

@@ -9,6 +9,7 @@
 #include "broker/lib/base/view.h"
 
 struct annex_writer;
+struct collection;
 struct message;
 struct pending_ack;
 struct session;
@@ -23,5 +24,8 @@ struct view collection_annotate(struct worker *w, const struct message *m, const
 /* Adds the message to the index with this text and to nothing else. `sender` has the annex. `ack` is answered when it is on disk. */
 void collection_append_only(struct worker *w, struct view text, const struct message *m, struct view sender,
                             struct pending_ack *ack);
+/* The same for a new message, which gets its stamp and its key. */
+void collection_append_to(struct worker *w, const struct collection *c, const struct message *m,
+                          struct pending_ack *ack);
 /* The same for one that comes from another index of the collection: it keeps its key, and counts as published now. */
 void collection_move(struct worker *w, struct view text, const struct message *m, struct pending_ack *ack);

@@ -21,7 +21,7 @@ static bool count_row(void *arg, struct view key, UNUSED struct view value)
     struct census *census = arg;
     uint32_t       number = 0;
 
-    census->collections += key.len > 1 && key.p[0] == census->letter;
+    census->collections += key.len > 1 && key.p[0] == census->letter && !view_eq_str(view_skip(key, 1), PARTS_STREAM);
     if (key.len != KEY_BYTES || key.p[0] != SLOT_LETTER || key.p[1] != census->letter)
         return true;
     for (size_t i = PREFIX_BYTES; i < KEY_BYTES; i++)

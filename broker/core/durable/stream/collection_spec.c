@@ -28,7 +28,7 @@
 enum { NAME_MAX_BYTES = 255, FILTER_MAX_BYTES = 4096, DAY_MS = 24 * 60 * 60 * 1000, WEEK_MS = 7 * DAY_MS };
 
 static const char *const known_fields[COLLECTION_KINDS] = {
-    [COLLECTION_STREAM] = COMMON_FIELDS "read_max_unacked " KEEPS_UNREAD_FIELD,
+    [COLLECTION_STREAM] = COMMON_FIELDS "read_max_unacked discardable " KEEPS_UNREAD_FIELD,
     [COLLECTION_QUEUE] = COMMON_FIELDS "dispatch_strategy max_redeliveries redispatch_interval " VERBATIM_QUEUE_FIELDS,
 };
 
@@ -135,7 +135,9 @@ static bool read_identity(struct collection *c, const json_t *fields, struct buf
         return refuse(
             why, "topic_filter",
             "must be a topic filter of at most 4096 bytes, without $share/, $queue/, $stream/ or $exclusive/");
-    if (!is_unnamed && !collection_name_is_valid(name))
+    if (c->kind == COLLECTION_STREAM && view_eq_str(name, PARTS_STREAM) && view_eq_str(filter, PARTS_FILTER))
+        c->rules.flags |= COLLECTION_PARTS;
+    else if (!is_unnamed && !collection_name_is_valid(name))
         return refuse(why, "name",
                       "must be 1 to 255 letters, digits, '_', '-' and '.', and begin with a letter or digit");
     buffer_init(&text);
@@ -176,7 +178,8 @@ static bool read_key(struct collection *c, const json_t *fields, struct buffer *
 /* Nothing but their age ends the messages of a regular stream. Jobs end when they are done, and values when they are replaced. */
 static uint64_t default_retention_ms(const struct collection *c)
 {
-    return c->kind == COLLECTION_STREAM && !(c->rules.flags & COLLECTION_LAST_VALUE) ? WEEK_MS : UINT64_MAX;
+    return c->kind == COLLECTION_STREAM && !(c->rules.flags & (COLLECTION_LAST_VALUE | COLLECTION_PARTS)) ? WEEK_MS
+                                                                                                          : UINT64_MAX;
 }
 
 static bool read_limits(struct collection *c, const json_t *fields, struct buffer *why)
@@ -195,6 +198,9 @@ static bool read_limits(struct collection *c, const json_t *fields, struct buffe
     if (json_is_true(json_object_get(fields, KEEPS_UNREAD_FIELD)) && r->retention_ms == WEEK_MS &&
         default_retention_ms(c) == WEEK_MS)
         r->flags |= COLLECTION_KEEPS_UNREAD; /* a client that changes only the retention sends the field back */
+    if (json_object_get(fields, "discardable") && !(r->flags & COLLECTION_PARTS))
+        return refuse(why, "discardable", "only the stream " PARTS_STREAM " has this field");
+    c->is_discardable = json_is_true(json_object_get(fields, "discardable")) && r->retention_ms == UINT64_MAX;
     if (r->max_bytes == 0)
         return refuse(why, "max_shard_message_bytes", "must be above 0");
     return r->retention_ms > 0 || refuse(why, "data_retention_period", "must be above 0");
@@ -284,7 +290,7 @@ struct collection *collection_from_request(const struct conf *conf, enum collect
     json_t            *all = json_deep_copy(fields);
     struct collection *c;
 
-    if (conf->profile == CONF_PROFILE_LEGACY) {
+    if (conf->profile == CONF_PROFILE_LEGACY && !(old && old->rules.flags & COLLECTION_PARTS)) {
         (void)json_object_update_missing_new(all, json_pack("{s:i}", "data_retention_period", (int)WEEK_MS));
         if (!old)
             (void)json_object_update_missing_new(all, json_pack("{s:b}", "is_lastvalue", true));
@@ -312,6 +318,8 @@ json_t *collection_to_json(const struct collection *c)
         (void)json_object_set_new(o, "read_max_unacked", count_json(c->read_max_unacked));
         if (c->rules.flags & COLLECTION_KEEPS_UNREAD)
             (void)json_object_set_new(o, KEEPS_UNREAD_FIELD, json_true());
+        if (c->rules.flags & COLLECTION_PARTS)
+            (void)json_object_set_new(o, "discardable", json_boolean(c->is_discardable));
         return o;
     }
     (void)json_object_set_new(o, "dispatch_strategy", json_string(strategies[c->strategy]));
@@ -350,7 +358,7 @@ struct collection *collection_from_stored_json(enum collection_kind kind, const 
 
 uint64_t collection_retention_ms(const struct collection *c, const struct conf *conf)
 {
-    if (c->rules.flags & COLLECTION_LAST_VALUE)
+    if (c->rules.flags & (COLLECTION_LAST_VALUE | COLLECTION_PARTS))
         return c->rules.retention_ms;
     return min_u64(c->rules.retention_ms, c->kind == COLLECTION_STREAM ? conf->streams.regular_stream_retention_period
                                                                        : conf->mq.regular_queue_retention_period);

@@ -10,6 +10,7 @@
 #include "broker/core/durable/stream/collection_upkeep.h"
 #include "broker/core/durable/stream/stream_subscription.h"
 #include "broker/core/durable/stream/unread_retention.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/mem.h"
@@ -41,6 +42,7 @@ void stream_worker_tick(struct worker *w)
         return;
     collection_upkeep_tick(sw->upkeep, w);
     unread_retention_tick(w);
+    parts_stream_tick(w);
 }
 
 void stream_worker_stop(struct worker *w)
