@@ -9,6 +9,7 @@
 #include "bridge/devices/model/record_section.h"
 #include "bridge/devices/model/tags_file.h"
 #include "bridge/devices/tag_name.h"
+#include "bridge/devices/writer_name.h"
 #include "broker/lib/base/mem.h"
 #include "broker/lib/mqtt/topic.h"
 #include "broker/lib/mqtt/utf8.h"
@@ -337,7 +338,7 @@ static void warn_of_denied_commands(const struct key_reader *r, const struct con
     for (uint32_t i = 0; i < s->tag_count; i++)
         has_writable |= s->tags[i].writable && !s->tags[i].is_handshake;
     for (size_t i = 0; i < s->writers.count; i++)
-        has_user |= !view_starts_with(view_of(s->writers.items[i]), VIEW("link:"));
+        has_user |= writer_is_mqtt_user(view_of(s->writers.items[i]));
     warner.severity = CONF_WARNING;
     if (has_writable && s->writers.count == 0)
         keys_report(&warner, v, "writers", "names nobody, so every command for the writable tags is denied");

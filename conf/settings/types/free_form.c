@@ -42,13 +42,22 @@ struct conf_republish {
 };
 CONF_SECTION_SCHEMA(conf_republish, REPUBLISH)
 
+#define COMMAND_WRITE(F) \
+    F(STRING, tag, "", IS(.required = true), "Name of the tag; may have placeholders.") \
+    F(RAW, value, NULL, NULL, "The value, or a placeholder such as ${force}, which keeps its type.")
+CONF_SECTION(command_write, COMMAND_WRITE)
+
 #define RULE_ACTION(F) \
-    F(STRING, function, "", IS(.one_of = "republish console relay"), "The built-in action.") \
-    F(STRING, kind, "", IS(.one_of = "republish console relay"), "Another name of function.") \
-    F(RAW, args, NULL, IS(.when = "function=republish", .has_other_forms = true), "Arguments of the action.")
+    F(STRING, function, "", IS(.one_of = "republish console relay command"), "The built-in action.") \
+    F(STRING, kind, "", IS(.one_of = "republish console relay command"), "Another name of function.") \
+    F(RAW, args, NULL, IS(.when = "function=republish", .has_other_forms = true), "Arguments of the action.") \
+    F(STRING, device, "", IS(.when = "function=command", .required = true), "Device that gets the command; may have placeholders. Its writers must name rule:ID.") \
+    F(RAW, writes, NULL, IS(.when = "function=command", .required = true, .has_other_forms = true), "The tags and values in the order of writing, or a placeholder for such a list.") \
+    F(DURATION, expiry, "5s", IS(.when = "function=command"), "How long after the time of its message the command may still be written.")
 CONF_SECTION(rule_action, RULE_ACTION)
 CONF_RAW_FIELDS(rule, actions[], rule_action)
 CONF_RAW_FIELDS(rule_action, args, conf_republish)
+CONF_RAW_FIELDS(rule_action, writes[], command_write)
 
 #define ROLE_RULE(F) \
     F(STRING, permission, "", IS(.required = true, .one_of = "allow deny"), "What the rule decides.") \
