@@ -8,6 +8,7 @@
 #include "bridge/delivery/conduit.h"
 #include "bridge/edge_node/edge_node.h"
 #include "bridge/lookup_admin.h"
+#include "bridge/rule_faults.h"
 #include "bridge/rules/rule_review.h"
 #include "broker/lib/base/log.h"
 #include "broker/lib/client/tls_check.h"
@@ -402,6 +403,14 @@ static void check_rule(const struct conf *conf, const struct conf_rule *r, struc
     check_named_sources(conf, r, key, report);
 }
 
+void rule_faults_find(const struct conf *conf, struct conf_report *report)
+{
+    for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
+        if (conf->rule_engine.rules[i].enable)
+            check_rule(conf, &conf->rule_engine.rules[i], report);
+    }
+}
+
 /* ---- everything ---- */
 
 struct reporting {
@@ -423,10 +432,7 @@ void bridge_dry_run(struct conf *conf, bool is_offline, struct conf_report *repo
     key_vault_check_settings(conf, report);
     bridge_find_invalid(conf, report);
     each_entry(conf, NULL, is_offline ? check_by_opening : check_settings, report);
-    for (size_t i = 0; i < conf->rule_engine.rules_count; i++) {
-        if (conf->rule_engine.rules[i].enable)
-            check_rule(conf, &conf->rule_engine.rules[i], report);
-    }
+    rule_faults_find(conf, report);
     for (size_t i = 0; i < conf->schema_registry.schemas_count; i++) {
         (void)snprintf(key, sizeof(key), "schema_registry.schemas.%.400s", conf->schema_registry.schemas[i].name);
         if (bridge_schema_check(&conf->schema_registry.schemas[i], error, sizeof(error)) != ST_OK)

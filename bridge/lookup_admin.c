@@ -280,7 +280,9 @@ static enum status replace_rows(struct lookup_request *r, struct lookup_types *t
     if (!table)
         return ST_INVALID;
     lookup_types_write(types, types->count == LOOKUP_TYPED_MAX && lookup_table_bytes(table) > 0, &stored);
-    st = lookup_store_replace(r->broker, r->name, types->key_column, table, buffer_view(&stored), random_u64() | 1);
+    st = r->is_dry_run ? ST_OK
+                       : lookup_store_replace(r->broker, r->name, types->key_column, table, buffer_view(&stored),
+                                              random_u64() | 1);
     buffer_fini(&stored);
     lookup_table_free(table);
     return st;
@@ -399,6 +401,8 @@ enum status lookup_admin_delete(struct lookup_request *r)
 {
     enum status st = check_changeable(r);
 
+    if (st == ST_OK && r->is_dry_run)
+        return lookup_store_has(r->broker, r->name) ? ST_OK : ST_NOT_FOUND;
     return st == ST_OK ? lookup_store_delete(r->broker, r->name) : st;
 }
 

@@ -21,6 +21,7 @@ struct lookup_request {
     const struct conf   *conf;
     struct view          name;
     json_t              *columns;    /* { name: type } that a new table declares; may be NULL */
+    bool                 is_dry_run; /* a table's replacement or deletion is only checked */
     char                 error[400];
     /* Hears what a CSV file has that is not taken as it stands, and with line 0 of a row's new columns; may be NULL. */
     void (*warn)(void *arg, unsigned line, const char *reason);

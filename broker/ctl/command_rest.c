@@ -411,6 +411,10 @@ void ctl_retainer_clean(const struct ctl_request *r, struct ctl_reply *reply)
     char  *filter = r->arg_count > 0 ? ctl_escaped(r->args[0]) : NULL;
     size_t found = filter ? 1 : 0;
 
+    if (filter && !*filter) {
+        ctl_fail(reply, "Error: the topic filter is empty; nothing was deleted");
+        found = 0;
+    }
     if (!filter)
         (void)!ctl_rest(r, reply, NULL, "DELETE", NULL, "/mqtt/retainer/messages");    /* it has said what is wrong */
     while (found > 0 && clean_some(r, reply, filter, &found))

@@ -157,11 +157,12 @@ static void print_drained(const json_t *answer, struct buffer *out)
     buffer_printf(out, " `ctl rebalance stop` ends the drain.\n");
 }
 
-/* A drain has the consequences of an evacuation, except the last one: it ends with the process. */
+/* A drain has the consequences of an evacuation, except the last one: it ends with the process. It needs no other
+ * node, and neither does an evacuation that redirects. */
 static bool preview_drain(const struct ctl_request *r, struct ctl_reply *reply)
 {
     char         *node = ctl_escaped(r->node.name);
-    bool          goes_on = ctl_preview(r, reply, "POST", json_object(), "/load_rebalance/%s/evacuation/start", node);
+    bool          goes_on = ctl_preview(r, reply, "POST", json_pack("{s:s}", "redirect_to", "any"), "/load_rebalance/%s/evacuation/start", node);
     struct buffer all = reply->consequences;
     struct view   text = buffer_view(&all);
     const char   *end = text.len > 0 ? memrchr(text.p, '\n', text.len - 1) : NULL;

@@ -242,15 +242,22 @@ static enum status keep_order(struct broker *b, const char *node, const json_t *
     return st;
 }
 
-enum status rebalance_start(struct broker *b, const char *node, bool evacuation, const json_t *options)
+enum status rebalance_check(struct broker *b, const char *node, const json_t *options)
 {
     size_t      running;
     json_t     *there = node_of(b, node, &running);
-    json_t     *order = options ? json_deep_copy(options) : json_object();
     enum status st = !there ? ST_NOT_FOUND : has_order(node) ? ST_EXISTS : ST_OK;
 
-    if (st == ST_OK && running < 2 && !json_text_at(order, "redirect_to")[0])
-        st = ST_UNSUPPORTED;
+    json_decref(there);
+    return st == ST_OK && running < 2 && !json_text_at(options, "redirect_to")[0] ? ST_UNSUPPORTED : st;
+}
+
+enum status rebalance_start(struct broker *b, const char *node, bool evacuation, const json_t *options)
+{
+    json_t     *there = node_of(b, node, &(size_t){ 0 });
+    json_t     *order = options ? json_deep_copy(options) : json_object();
+    enum status st = rebalance_check(b, node, options);
+
     if (st == ST_OK) {
         (void)json_object_set_new(order, "evacuation", json_boolean(evacuation));
         (void)json_object_set_new(order, "coordinator", json_string(b->node_name));

@@ -19,6 +19,8 @@ struct buffer;
  * options.nodes are balanced. options: borrowed, or NULL. ST_NOT_FOUND: no such node; ST_EXISTS: it is at it already;
  * ST_UNSUPPORTED: there is nowhere to go (no other node, and no redirect_to); else as tables_put_wait(). */
 MUST_USE enum status rebalance_start(struct broker *b, const char *node, bool evacuation, const json_t *options);
+/* The refusals of rebalance_start(), without a change. */
+MUST_USE enum status rebalance_check(struct broker *b, const char *node, const json_t *options);
 /* An evacuation of this node that is not stored: it ends with the process, or with rebalance_stop(). The node also hands over its
  * votes. Returns when it has no clients, leadership, needed votes or queued records left. False: not within options.timeout
  * seconds (600); what is left is appended to `why`, and the drain goes on. */

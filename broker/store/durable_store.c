@@ -216,6 +216,35 @@ static char *folder_in(const char *data_dir)
     return folder;
 }
 
+static bool opens_keyring(const char *keyring, const char *file, const char *variable)
+{
+    struct master_key master;
+    struct crypt     *crypt = nullptr;
+    bool              opens =
+        read_master(file, variable, &master) == ST_OK && (!keyring || crypt_open(keyring, &master, &crypt) == ST_OK);
+
+    explicit_bzero(&master, sizeof(master));
+    crypt_close(crypt);
+    return opens;
+}
+
+bool durable_store_check_encryption(const struct conf *conf)
+{
+    const struct conf_durable_encryption *e = &conf->durable.encryption;
+    struct durable_store                  s = { .folder = folder_in(conf->data_dir) };
+    char *keyring = exists_in(&s, "keyring") ? path_in(&s, "keyring") : nullptr;
+    bool  has_previous = *e->previous_key_file || *e->previous_key_env;
+    bool  is_usable = encryption_fits(&s, e->enable);
+
+    if (is_usable && e->enable)
+        is_usable = opens_keyring(nullptr, e->key_file, e->key_env) &&
+                    (opens_keyring(keyring, e->key_file, e->key_env) ||
+                     (has_previous && opens_keyring(keyring, e->previous_key_file, e->previous_key_env)));
+    free(keyring);
+    free(s.folder);
+    return is_usable;
+}
+
 static bool is_whole(const char *folder)
 {
     if (!restore_is_unfinished(folder))

@@ -92,5 +92,8 @@ static inline bool durable_store_is_full(const struct durable_store *s)
     return disk_reserve_refuses(&s->reserve) || disk_has_failed();
 }
 
-/* Logs why the master key cannot be read, if encryption is on. For `mainspring check`. */
+/* Logs why the master key cannot be read, if encryption is on. */
 void durable_store_check_key(const struct conf_durable_encryption *conf);
+/* Whether a start could open the store with durable.encryption; it changes nothing. Logs why not, and also a key that fails
+ * before the previous one succeeds. */
+MUST_USE bool durable_store_check_encryption(const struct conf *conf);

@@ -20,7 +20,7 @@ MUST_USE enum status fleet_check_available(char reason[static FLEET_REASON_SIZE]
 enum fleet_action { FLEET_SUSPEND, FLEET_RESUME, FLEET_RENEW, FLEET_RETIRE };
 
 /* `terms` is { labels, variables, up, down, max_bytes, max_rate }. An invitation changes those that it names, and needs `replace` there if the
- * site has a gateway. */
+ * site has a gateway. With `out` NULL it is only checked. */
 MUST_USE enum status fleet_site_invite(const char *name, const json_t *terms, json_t **out,
                                        char reason[static FLEET_REASON_SIZE]);
 MUST_USE enum status fleet_site_set_terms(const char *name, const json_t *terms, char reason[static FLEET_REASON_SIZE]);

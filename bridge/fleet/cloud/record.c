@@ -264,6 +264,19 @@ static json_t *last_installed(const struct fed_peer *p)
     return installed;
 }
 
+static enum status try_invitation(const char *name, struct change *c)
+{
+    struct fed_peer *known = fed_known_site(view_of(name));
+    json_t          *stored = fleet_record_get(name), *record = stored ? json_deep_copy(stored) : json_object();
+    bool             is_valid;
+
+    c->has_connected = known && fed_peer_report(known).connects > 0;
+    is_valid = apply_invitation(c, record);
+    json_decref(record);
+    json_decref(stored);
+    return is_valid ? ST_OK : ST_EXISTS;
+}
+
 static enum status invite(const char *name, struct change *c, json_t **out)
 {
     struct fed_peer *known = fed_known_site(view_of(name));
@@ -304,7 +317,9 @@ enum status fleet_site_invite(const char *name, const json_t *terms, json_t **ou
             reason,
             "a site's name has up to 64 letters, digits, '.', '_' and '-', and begins with neither '.' nor '-'");
     } else if (check_terms(name, terms, reason)) {
-        st = invite(name, &(struct change){ .conf = conf, .terms = terms, .reason = reason }, out);
+        struct change c = { .conf = conf, .terms = terms, .reason = reason };
+
+        st = out ? invite(name, &c, out) : try_invitation(name, &c);
     }
     conf_unref(conf);
     return st;

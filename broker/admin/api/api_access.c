@@ -69,15 +69,16 @@ void api_logout(struct call *c)
         reply_status(c, st, "the token is not revoked");
 }
 
-/* The routes in scope, from which the dashboard chooses its pages. */
-static json_t *routes_in_scope(struct scopes scopes)
+/* The routes in scope that have the query parameter ("": all), from which the dashboard chooses its pages. */
+static json_t *routes_in_scope(struct scopes scopes, const char *parameter)
 {
     json_t *list = json_array();
 
     for (size_t i = 0; i < route_count; i++) {
         const struct route *r = &routes[i];
 
-        if (r->access == ANYONE || scopes_allow_route(scopes, r->path, r->method != HTTP_GET))
+        if (strstr(r->query, parameter) &&
+            (r->access == ANYONE || scopes_allow_route(scopes, r->path, r->method != HTTP_GET)))
             (void)json_array_append_new(list, json_sprintf("%s %s", http_method_name(r->method), r->path));
     }
     return list;
@@ -90,7 +91,8 @@ void api_whoami(struct call *c)
     if (!me)
         me = json_pack("{s:o, s:s, s:o}", "username", json_text(view_of(c->who.name)), "role", role_name(c->who.role), "scopes",
                        scopes_as_json(c->who.scopes));
-    (void)json_object_set_new(me, "routes", routes_in_scope(c->who.scopes));
+    (void)json_object_set_new(me, "routes", routes_in_scope(c->who.scopes, ""));
+    (void)json_object_set_new(me, "dry_runs", routes_in_scope(c->who.scopes, "dry_run"));
     (void)json_object_set_new(me, "feature_level", json_integer(api_level_in_force(c->broker)));
     reply_json(c, 200, me);
 }

@@ -5,6 +5,7 @@
 #include "auth/authn/users.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/chain_path.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/api/ordered.h"
 #include "broker/admin/queries/elsewhere.h"
@@ -29,6 +30,8 @@ bool chain_delete_unused(struct call *c, bool is_user)
     (void)snprintf(owner, sizeof(owner), "%s/%s", id ? c->path[0].p : "mqtt:global", c->path[id].p);
     if (strcmp(owner, AUTH_RULES_OWNER) == 0)
         return false;
+    if (consequences_are_asked_for(c))
+        return auth_data_count_unused(c->broker, c->conf, owner) > 0 && consequences_stop(c);
     st = is_user ? auth_data_delete_unused_user(c->broker, c->conf, owner, c->path[id + 1])
                  : auth_data_delete_unused(c->broker, c->conf, owner);
     if (st == ST_OK)

@@ -9,6 +9,7 @@
 #include "auth/authz/acl_file.h"
 #include "auth/changes.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/api/ordered.h"
 #include "broker/admin/api/rule_effects.h"
@@ -379,10 +380,13 @@ void api_authorization_cache_clear(struct call *c)
 /* It also reaches the rules of a built-in database that the settings no longer have. */
 void api_authorization_source_delete(struct call *c)
 {
-    enum status st = view_eq_str(c->path[0], "built_in_database")
-                         ? auth_data_delete_unused(c->broker, c->conf, AUTH_RULES_OWNER)
-                         : ST_NOT_FOUND;
+    bool        has_unused = view_eq_str(c->path[0], "built_in_database") &&
+                             auth_data_count_unused(c->broker, c->conf, AUTH_RULES_OWNER) > 0;
+    enum status st;
 
+    if (has_unused && consequences_stop(c))
+        return;
+    st = has_unused ? auth_data_delete_unused(c->broker, c->conf, AUTH_RULES_OWNER) : ST_NOT_FOUND;
     if (st == ST_NOT_FOUND)
         settings_change(c, remove_one);
     else if (st == ST_OK)

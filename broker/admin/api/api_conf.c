@@ -10,6 +10,7 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/admin/settings/change_effects.h"
 #include "broker/admin/settings/settings.h"
 #include "conf/settings/hocon/hocon.h"
 #include "conf/settings/hocon/write.h"
@@ -169,6 +170,12 @@ static enum status check_change(struct call *c, const struct conf_change *change
     struct settings_preview preview;
     enum status             st = settings_preview(c->admin, change, &preview);
 
+    if (st == ST_OK) {
+        json_t *sentences = json_array();
+
+        change_effects(c->conf, preview.conf, false, sentences);
+        reply_json(c, 200, json_pack("{s:o}", "consequences", sentences));
+    }
     (void)json_object_update(errors, preview.errors);
     settings_preview_fini(&preview);
     return st;

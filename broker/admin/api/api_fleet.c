@@ -3,6 +3,7 @@
 
 #include "bridge/fleet/cloud/operator.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/queries/elsewhere.h"
 #include "broker/lib/base/base64.h"
 #include "broker/lib/expr/json_text.h"
@@ -56,7 +57,11 @@ void api_site_invite(struct call *c)
     json_t *invitation = NULL;
 
     if (is_available(c) &&
-        succeeded(c, fleet_site_invite(call_string(c, "name", ""), c->body, &invitation, reason), reason))
+        succeeded(c,
+                  fleet_site_invite(call_string(c, "name", ""), c->body,
+                                    consequences_are_asked_for(c) ? NULL : &invitation, reason),
+                  reason) &&
+        !consequences_stop(c))
         reply_json(c, 201, invitation);
 }
 

@@ -4,6 +4,7 @@
 
 #include "bridge/lookup_admin.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/api/upload.h"
 #include "broker/admin/routing/page_rows.h"
 #include "broker/lib/base/mem.h"
@@ -13,7 +14,7 @@ enum { NUMBER_COLUMNS_MAX = 256, WARNING_BYTES_MAX = 2000 /* proxies limit a hea
 
 static struct lookup_request request_of(const struct call *c)
 {
-    return (struct lookup_request){ .broker = c->broker, .conf = c->conf, .name = c->path[0] };
+    return (struct lookup_request){ .broker = c->broker, .conf = c->conf, .name = c->path[0], .is_dry_run = consequences_are_asked_for(c) };
 }
 
 static void reply_changed(struct call *c, const struct lookup_request *r, enum status st)

@@ -1,5 +1,6 @@
 /* api_rebalance.c - clients sent to other nodes: /load_rebalance. */
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/probes.h"
 #include "broker/core/broker.h"
 #include "broker/core/peers/node_departure.h"
@@ -90,7 +91,8 @@ static void start_moving_clients(struct call *c, bool is_evacuation)
 {
     if (read_seconds(c, "wait_health_check") && read_seconds(c, "wait_takeover") &&
         check_ratio(c, "rel_conn_threshold") && check_ratio(c, "rel_sess_threshold"))
-        answer(c, rebalance_start(c->broker, c->path[0].p, is_evacuation, c->body));
+        answer(c, consequences_are_asked_for(c) ? rebalance_check(c->broker, c->path[0].p, c->body)
+                                                : rebalance_start(c->broker, c->path[0].p, is_evacuation, c->body));
 }
 
 void api_rebalance_start(struct call *c)

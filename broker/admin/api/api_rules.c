@@ -4,6 +4,7 @@
 
 #include "bridge/bridge.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/queries/ask.h"
 #include "broker/admin/queries/elsewhere.h"
@@ -327,7 +328,8 @@ void api_rule_change(struct call *c) { settings_update(c, show_rule, change); }
 
 void api_rule_delete(struct call *c)
 {
-    notices_rule_deletion(c, c->path[0]);
+    if (!consequences_are_asked_for(c))
+        notices_rule_deletion(c, c->path[0]);
     settings_change(c, remove_one);
 }
 

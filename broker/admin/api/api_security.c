@@ -5,6 +5,7 @@
 #include "auth/authn/stored_data.h"
 #include "auth/authz/acl_builtin.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/api/defaults.h"
 #include "broker/admin/api/rule_effects.h"
 #include "broker/admin/routing/page_rows.h"
@@ -166,6 +167,8 @@ void api_banned_add(struct call *c)
         return;
     }
     if (!c->request->command && refuse_existing_ban(c, &b))    /* `ctl banned add` replaces it */
+        return;
+    if (ban_is_valid(&b) && consequences_stop(c))
         return;
     st = banned_put(c->broker, &b);
     if (st == ST_OK)

@@ -8,6 +8,7 @@
 #include "broker/admin/api/error_code.h"
 #include "broker/admin/api/rule_effects.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/admin/settings/change_effects.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/admin/settings/setting_changes.h"
 #include "broker/admin/settings/settings.h"
@@ -256,11 +257,12 @@ static json_t *sections_of(struct view text)
     return names;
 }
 
-/* Of the change that has just been made. */
-static json_t *hidden_denials(const struct call *c, const struct conf *before)
+/* Hidden denials are known only of a change that is in force. */
+static json_t *warnings_of_change(const struct call *c, const struct conf *before, const struct conf *after)
 {
     json_t *warnings = json_array();
 
+    change_effects(before, after, false, warnings);
     rule_effects_warn_of_change(before, c->broker->conf, warnings);
     return warnings;
 }
@@ -276,7 +278,7 @@ static void load_file(void *call)
     change.text = buffer_view(&text);
     if (is_read && make_change(c, &change))
         reply_json(c, 200, json_pack("{s:o, s:o, s:o}", "sections", sections_of(change.text), "notes", json_text(buffer_view(&notes)),
-                                     "warnings", hidden_denials(c, before)));
+                                     "warnings", warnings_of_change(c, before, c->broker->conf)));
     conf_unref(before);
     buffer_fini(&notes);
     buffer_fini(&text);
@@ -306,7 +308,7 @@ static void plan_or_apply(struct call *c, struct conf_change wanted, bool applie
         if (pruned.conf)
             setting_changes(after, pruned.conf, unnamed);
         reply_json(c, 200, json_pack("{s:o, s:o, s:b, s:o}", "changes", changes, "not_in_file", unnamed, "can_prune", pruning_st == ST_OK,
-                                     "warnings", hidden_denials(c, before)));
+                                     "warnings", warnings_of_change(c, before, after)));
     }
     settings_preview_fini(&pruned);
     settings_preview_fini(&result);

@@ -4,15 +4,22 @@
 #include <assert.h>
 #include <ctype.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "bridge/lookup_admin.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/http/dry_run_request.h"
+#include "broker/admin/routing/entity_tag.h"
 #include "broker/admin/streams/api_streams.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/base/text/url.h"
+#include "broker/lib/client/tcp.h"
 #include "broker/lib/expr/json_text.h"
+#include "conf/settings/hocon/edit.h"
 
 #define BUILT_IN_RULES "/authorization/sources/built_in_database/rules"
+
+constexpr int STATUS_PASSED = 499; /* never sent */
 
 struct preview {
     struct call *call;
@@ -20,21 +27,41 @@ struct preview {
     json_t      *answers; /* keeps what read_resource() returns */
 };
 
-/* GET of `before`, the encoded `name`, and `after`. Borrowed from the preview; NULL: there is no answer. */
-static json_t *read_resource(struct preview *p, const char *before, struct view name, const char *after)
+/* GET of `before`, the encoded `name`, and `after`. The answer is borrowed from the preview. */
+static json_t *get(struct preview *p, const char *before, struct view name, const char *after, int *status)
 {
     struct buffer path = { 0 }, body = { 0 };
-    json_t       *answer = NULL;
+    json_t       *answer;
 
     buffer_printf(&path, "%s", before);
     http_escape(name, &path);
     buffer_append(&path, after, strlen(after) + 1);
-    if (admin_request(p->call->admin, "GET", buffer_view(&path).p, NULL, &body) == 200)
-        answer = json_text_read(buffer_view(&body), 0, NULL);
+    *status = admin_request(p->call->admin, "GET", buffer_view(&path).p, NULL, &body);
+    answer = json_text_read(buffer_view(&body), 0, NULL);
     (void)json_array_append_new(p->answers, answer);
     buffer_fini(&body);
     buffer_fini(&path);
     return answer;
+}
+
+/* NULL: there is no answer. */
+static json_t *read_resource(struct preview *p, const char *before, struct view name, const char *after)
+{
+    int     status;
+    json_t *answer = get(p, before, name, after, &status);
+
+    return status == 200 ? answer : NULL;
+}
+
+/* What the path of the request names. NULL: the dry run is refused as the GET was. */
+static json_t *read_subject(struct preview *p, const char *before)
+{
+    int     status;
+    json_t *answer = get(p, before, p->call->path[0], "", &status);
+
+    if (status != 200)
+        reply_json(p->call, status, json_incref(answer));
+    return status == 200 ? answer : NULL;
 }
 
 static json_t *read_path(struct preview *p, const char *path)
@@ -90,7 +117,7 @@ static void say_session_loss(struct preview *p, const json_t *client)
 
 static void preview_kick(struct preview *p)
 {
-    say_session_loss(p, read_resource(p, "/clients/", p->call->path[0], ""));
+    say_session_loss(p, read_subject(p, "/clients/"));
 }
 
 static void preview_bulk_kick(struct preview *p)
@@ -101,7 +128,7 @@ static void preview_bulk_kick(struct preview *p)
 
 static void preview_disconnect(struct preview *p)
 {
-    const json_t *client = read_resource(p, "/clients/", p->call->path[0], "");
+    const json_t *client = read_subject(p, "/clients/");
 
     if (json_integer_at(client, "expiry_interval") > 0)
         say(p, json_string("Its session and its waiting messages stay."));
@@ -122,7 +149,7 @@ static bool has_subscription(struct preview *p, struct view topic_filter)
 
 static void preview_unsubscribe(struct preview *p)
 {
-    const json_t *client = read_resource(p, "/clients/", p->call->path[0], "");
+    const json_t *client = read_subject(p, "/clients/");
 
     if (json_is_true(json_object_get(client, "durable")) && has_subscription(p, json_view_at(p->call->body, "topic")))
         say(p, json_sprintf("The messages that wait for this subscription are deleted. The session has %s in all.",
@@ -221,19 +248,10 @@ static void preview_source_deletion(struct preview *p)
 
 static void preview_authenticator_deletion(struct preview *p)
 {
-    const json_t *chain = read_path(p, "/authentication");
-    bool          has_other = false;
-
     if (strstr(p->call->path[0].p, "built_in_database"))
         say(p, json_sprintf(
                    "This deletes %s.",
                    rows_of(read_resource(p, "/authentication/", p->call->path[0], "/users?limit=1"), "login").text));
-    for (size_t i = 0; i < json_array_size(chain); i++)
-        has_other |= json_is_true(json_object_get(json_array_get(chain, i), "enable")) &&
-                     !view_eq(json_view_at(json_array_get(chain, i), "id"), p->call->path[0]);
-    if (!has_other)
-        say(p, json_string("No other authenticator is enabled. A listener that allows anonymous clients, as one on "
-                           "loopback does, then needs no login."));
 }
 
 static void preview_bundle_upload(struct preview *p)
@@ -269,7 +287,7 @@ static void preview_rule_deletion(struct preview *p)
 static void preview_collection_deletion(struct preview *p)
 {
     const char   *kind = strstr(p->call->route->path, "/stream/") ? "/stream/" : "/queue/";
-    const json_t *metrics = read_resource(p, kind, p->call->path[0], "/metrics");
+    const json_t *metrics = read_subject(p, kind) ? read_resource(p, kind, p->call->path[0], "/metrics") : NULL;
 
     say(p, json_sprintf("This deletes %s.", amount_of(json_object_get(metrics, "messages"), "message").text));
 }
@@ -298,30 +316,67 @@ static void preview_table_change(struct preview *p)
     json_decref(rules);
 }
 
-/* Each of these routes has dry_run in routes.def, and its handler never sees one. */
+/* ---- servers and sites ---- */
+
+static void preview_hook_server(struct preview *p)
+{
+    constexpr uint64_t WAIT_MS = 2000;
+    const json_t      *server = p->call->body;
+    bool               denies = strcmp(call_string(p->call, "failed_action", "deny"), "deny") == 0;
+    struct url         url;
+    char               error[200];
+    int                fd;
+
+    if (json_is_false(json_object_get(server, "enable")) || !url_parse(json_view_at(server, "url"), &url))
+        return;
+    fd = tcp_connect(url.host, url.port, clock_monotonic_ms() + WAIT_MS, error, sizeof(error));
+    if (fd >= 0)
+        (void)close(fd);
+    else
+        say(p, json_sprintf("The server at %s:%u does not answer (%s).%s", url.host, url.port, error,
+                            denies ? " Until it does, every client is refused, and messages are dropped." : ""));
+}
+
+static void preview_invitation(struct preview *p)
+{
+    const json_t *site = read_resource(p, "/federation/sites/", json_view_at(p->call->body, "name"), "");
+
+    if (json_is_true(json_object_get(site, "enrolled")))
+        say(p, json_string("The key of the site's present gateway ends at once, and that gateway is disconnected."));
+    else if (json_integer_at(site, "invitation_expires_ms") > (json_int_t)clock_unix_ms())
+        say(p, json_string("This site has an open invitation. Its token then stops working."));
+}
+
+/* ---- the answer ---- */
+
+/* What the settings do not tell. Each of these routes has dry_run in routes.def. */
 static const struct previewed_route {
     enum http_method method;
     const char      *path;
     void (*describe)(struct preview *p);
+    bool validates; /* describe() does, and the handler never sees a dry run */
 } previews[] = {
-    { HTTP_DELETE, "/clients/{clientid}", preview_kick },
-    { HTTP_POST, "/clients/kickout/bulk", preview_bulk_kick },
-    { HTTP_POST, "/clients/{clientid}/disconnect", preview_disconnect },
-    { HTTP_POST, "/clients/{clientid}/unsubscribe", preview_unsubscribe },
-    { HTTP_POST, "/banned", preview_ban },
-    { HTTP_POST, "/load_rebalance/{node}/evacuation/start", preview_drain },
-    { HTTP_DELETE, "/authorization/sources/{type}", preview_source_deletion },
-    { HTTP_PUT, "/authorization/roles/{name}", preview_role_change },
-    { HTTP_DELETE, "/authorization/roles/{name}", preview_role_deletion },
-    { HTTP_DELETE, "/authentication/{id}", preview_authenticator_deletion },
-    { HTTP_POST, "/certs/global/name/{name}", preview_bundle_upload },
-    { HTTP_DELETE, "/rules/{id}", preview_rule_deletion },
-    { HTTP_PUT, "/stream/{name}", preview_collection_change },
-    { HTTP_PUT, "/queue/{name}", preview_collection_change },
-    { HTTP_DELETE, "/stream/{name}", preview_collection_deletion },
-    { HTTP_DELETE, "/queue/{name}", preview_collection_deletion },
-    { HTTP_DELETE, "/lookup_tables/{name}", preview_table_change },
-    { HTTP_POST, "/lookup_tables/{name}/import", preview_table_change },
+    { HTTP_DELETE, "/clients/{clientid}", preview_kick, true },
+    { HTTP_POST, "/clients/kickout/bulk", preview_bulk_kick, true },
+    { HTTP_POST, "/clients/{clientid}/disconnect", preview_disconnect, true },
+    { HTTP_POST, "/clients/{clientid}/unsubscribe", preview_unsubscribe, true },
+    { HTTP_POST, "/banned", preview_ban, false },
+    { HTTP_POST, "/load_rebalance/{node}/evacuation/start", preview_drain, false },
+    { HTTP_DELETE, "/authorization/sources/{type}", preview_source_deletion, false },
+    { HTTP_PUT, "/authorization/roles/{name}", preview_role_change, false },
+    { HTTP_DELETE, "/authorization/roles/{name}", preview_role_deletion, false },
+    { HTTP_DELETE, "/authentication/{id}", preview_authenticator_deletion, false },
+    { HTTP_POST, "/certs/global/name/{name}", preview_bundle_upload, false },
+    { HTTP_DELETE, "/rules/{id}", preview_rule_deletion, false },
+    { HTTP_PUT, "/stream/{name}", preview_collection_change, true },
+    { HTTP_PUT, "/queue/{name}", preview_collection_change, true },
+    { HTTP_DELETE, "/stream/{name}", preview_collection_deletion, true },
+    { HTTP_DELETE, "/queue/{name}", preview_collection_deletion, true },
+    { HTTP_DELETE, "/lookup_tables/{name}", preview_table_change, false },
+    { HTTP_POST, "/lookup_tables/{name}/import", preview_table_change, false },
+    { HTTP_POST, "/exhooks", preview_hook_server, false },
+    { HTTP_PUT, "/exhooks/{name}", preview_hook_server, false },
+    { HTTP_POST, "/federation/sites", preview_invitation, false },
 };
 
 static const struct previewed_route *find_preview(const struct route *r)
@@ -335,15 +390,55 @@ static const struct previewed_route *find_preview(const struct route *r)
 
 bool consequences_are_asked_for(const struct call *c)
 {
-    return dry_run_asked_for(c->request, c->body).len > 0 && find_preview(c->route);
+    return dry_run_asked_for(c->request, c->body).len > 0 && strstr(c->route->query, "dry_run") &&
+           !conf_key_is_listed("/configs /ctl/settings/apply /ctl/import /data/import",
+                               c->route->path); /* own answers */
+}
+
+void consequences_pass(struct call *c, json_t *sentences)
+{
+    reply_json(c, STATUS_PASSED, sentences);
+}
+
+bool consequences_stop(struct call *c)
+{
+    bool is_dry_run = consequences_are_asked_for(c);
+
+    if (is_dry_run)
+        consequences_pass(c, json_array());
+    return is_dry_run;
+}
+
+/* A handler that finds nothing to change answers as usual. NULL after a refusal. */
+static json_t *ask_handler(struct call *c)
+{
+    json_t *sentences;
+
+    c->route->answer(c);
+    if (c->response->status >= 400 && c->response->status != STATUS_PASSED)
+        return NULL;
+    sentences =
+        c->response->status == STATUS_PASSED ? json_text_read(buffer_view(&c->response->body), 0, NULL) : json_array();
+    buffer_clear(&c->response->body);
+    c->response->status = 200;
+    return sentences;
 }
 
 void consequences_answer(struct call *c)
 {
-    struct preview p = { c, json_array(), json_array() };
+    const struct previewed_route *known = find_preview(c->route);
+    struct preview                p;
+    json_t *effects;
 
     c->response->status = 200;
-    find_preview(c->route)->describe(&p);
+    if (entity_tag_is_required(c) && !entity_tag_check(c))
+        return;
+    effects = known && known->validates ? json_array() : ask_handler(c);
+    p = (struct preview){ c, json_array(), json_array() };
+    if (effects && known)
+        known->describe(&p);
+    (void)json_array_extend(p.sentences, effects);
+    json_decref(effects);
     if (c->response->status == 200)
         reply_json(c, 200, json_pack("{s:O}", "consequences", p.sentences));
     json_decref(p.sentences);

@@ -4,6 +4,7 @@
 
 #include "broker/admin/api/api.h"
 #include "broker/admin/api/api_access.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/certs/bundle.h"
 #include "broker/admin/certs/generated_secret.h"
 #include "broker/admin/queries/elsewhere.h"
@@ -75,16 +76,18 @@ void api_bundle(struct call *c)
 static bool store_change(struct call *c, const char *name, json_t *changes)
 {
     struct buffer why = { 0 };
-    enum status   st = generated_secret_ensure(c->broker, c->conf);
+    bool          is_dry_run = consequences_are_asked_for(c);
+    enum status   st = is_dry_run ? bundle_check_change(tables_of(c), name, changes, c->broker->asks != NULL, &why)
+                                  : generated_secret_ensure(c->broker, c->conf);
 
-    if (st == ST_OK)
+    if (st == ST_OK && !is_dry_run)
         st = bundle_change(tables_of(c), name, changes, &why);
     if (st == ST_INVALID)
         reply_error(c, 400, "BAD_REQUEST", "%s: %.*s", name, VIEW_ARG(buffer_view(&why)));
     else if (st != ST_OK)
         reply_status(c, st, name);
     buffer_fini(&why);
-    return st == ST_OK;
+    return st == ST_OK && !consequences_stop(c);
 }
 
 /* Moves `rest` behind the next `mark`, and returns what is before it. p is NULL if there is no mark. */

@@ -239,6 +239,7 @@ struct change {
     json_t        *changes;
     size_t         bundles;
     struct buffer *why;
+    bool           needs_secret;
 };
 
 static const char *apply_change(const struct change *c, json_t *bundle, struct buffer *row)
@@ -257,7 +258,7 @@ static const char *apply_change(const struct change *c, json_t *bundle, struct b
         bytes += json_string_length(value);
     }
     wrong = bytes > TABLES_VALUE_MAX ? TOO_LARGE : complete_bundle(bundle, c->changes); /* which is slow */
-    if (!wrong && !encrypt_bundle(c->name, bundle, row))
+    if (!wrong && !encrypt_bundle(c->name, bundle, row) && c->needs_secret)
         wrong = "there is no secret to encrypt it with; set node.managed_certs_secret or node.cookie, the same on all "
                 "nodes";
     return wrong || buffer_len(row) <= TABLES_VALUE_MAX ? wrong : TOO_LARGE;
@@ -285,10 +286,25 @@ static enum status edit_row(void *arg, struct view before, struct buffer *after)
 enum status bundle_change(struct tables *t, const char *name, json_t *changes, struct buffer *why)
 {
     json_t       *names = bundle_names(t);
-    struct change c = { name, changes, json_array_size(names), why };
+    struct change c = { name, changes, json_array_size(names), why, true };
 
     json_decref(names);
     return row_update(t, TABLES_CERTS, view_of(name), edit_row, &c);
+}
+
+enum status bundle_check_change(struct tables *t, const char *name, json_t *changes, bool needs_secret,
+                                struct buffer *why)
+{
+    json_t       *names = bundle_names(t);
+    struct change c = { name, changes, json_array_size(names), why, needs_secret };
+    struct buffer before = {}, after = {};
+    enum status   st =
+        edit_row(&c, tables_get(t, TABLES_CERTS, view_of(name), &before) ? buffer_view(&before) : VIEW_NONE, &after);
+
+    buffer_fini(&after);
+    buffer_fini(&before);
+    json_decref(names);
+    return st;
 }
 
 enum status bundle_delete(struct tables *t, const char *name)

@@ -46,6 +46,9 @@ json_t *bundle_decrypt(const char *name, struct view row);
 /* Lays `changes` over the bundle, checks the result and stores it; a null removes its field. The row is encrypted anew even if
  * nothing changes. ST_INVALID: `why` has the cause. Other errors are those of row_update(). */
 MUST_USE enum status bundle_change(struct tables *t, const char *name, json_t *changes, struct buffer *why);
+/* The same checks, without storing. `needs_secret`: a missing secret would not be generated (generated_secret.h). */
+MUST_USE enum status bundle_check_change(struct tables *t, const char *name, json_t *changes, bool needs_secret,
+                                         struct buffer *why);
 MUST_USE enum status bundle_delete(struct tables *t, const char *name);
 bool bundle_is_stored(struct tables *t, const char *name);
 /* The names in order, as an array. */

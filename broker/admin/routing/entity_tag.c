@@ -2,10 +2,12 @@
 #include "broker/admin/routing/entity_tag.h"
 
 #include <inttypes.h>
+#include <openssl/hmac.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/admin/access/token.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/core/broker.h"
@@ -16,6 +18,7 @@
 #include "broker/lib/expr/json_text.h"
 #include "broker/store/node_state.h"
 #include "cluster/tables/tables.h"
+#include "conf/settings/hocon/edit.h"
 #include "storage/shard/placement.h"
 
 enum { CLAIM_MS = 30000 };
@@ -26,17 +29,158 @@ struct entity_tag {
 
 static pthread_mutex_t conditional_change = PTHREAD_MUTEX_INITIALIZER;
 
-static struct entity_tag tag_of(struct view body)
+#define KEY_ROW VIEW("if-match-key")
+
+/* The resources whose answers have a state or hide a secret. Their tags are made from the settings at `place`, in which each {} is
+ * a parameter of the path. The answer of any other resource is all that is stored of it. */
+static const struct source {
+    const char *path, *place;
+    const char *fields; /* of the answer, which are stored elsewhere */
+} sources[] = {
+    { "/actions/{id}", "actions {}", "" },
+    { "/ai/providers/{name}", "ai providers {}", "" },
+    { "/authentication/{id}", "authentication {}", "" },
+    { "/authorization/sources/{type}", "authorization sources {}", "rules" },
+    { "/cluster", "cluster description", "" },
+    { "/configs", "", "" },
+    { "/configs/{root}", "{}", "" },
+    { "/connectors/{id}", "connectors {}", "" },
+    { "/exhooks/{name}", "exhook servers {}", "" },
+    { "/federation/sites/{name}", NULL, "labels terms" },
+    { "/file_transfer", "file_transfer", "" },
+    { "/listeners/{id}", "listeners {}", "" },
+    { "/listeners/{listener_id}/authentication/{id}", "listeners {} authentication {}", "" },
+    { "/opentelemetry", "opentelemetry", "" },
+    { "/prometheus", "prometheus", "" },
+    { "/rules/{id}", "rule_engine rules {}", "" },
+    { "/schema_registry_external/registry/{name}", "schema_registry external {}", "" },
+    { "/sources/{id}", "sources {}", "" },
+    { "/sso/{backend}", "dashboard sso {}", "" },
+};
+
+static const struct source *find_source(const struct call *c)
 {
-    json_t           *document = json_text_read(body, JSON_DECODE_ANY, NULL), *settings = settings_without_state(document);
-    char             *text = json_dumps(settings, JSON_COMPACT | JSON_SORT_KEYS | JSON_ENCODE_ANY);
+    bool spans_roots = strcmp(c->route->path, "/configs/{root}") == 0 && view_eq_str(c->path[0], "global_zone");
+
+    for (size_t i = 0; i < ARRAY_LEN(sources) && !spans_roots; i++) {
+        if (strcmp(sources[i].path, c->route->path) == 0)
+            return &sources[i];
+    }
+    return NULL;
+}
+
+static const char *text_at(const struct conf_value *v, const char *key, const char *otherwise)
+{
+    const struct conf_value *member = conf_value_get(v, view_of(key));
+
+    return conf_value_is_scalar(member) ? member->text : otherwise;
+}
+
+/* An element of a list is named by its name, its type, or MECHANISM[:BACKEND]. */
+static bool is_element(const struct conf_value *v, struct view id)
+{
+    size_t colon = view_find(id, ':');
+
+    if (view_eq_str(id, text_at(v, "name", text_at(v, "type", ""))))
+        return true;
+    return view_eq_str((struct view){ id.p, colon }, text_at(v, "mechanism", "password_based")) &&
+           (colon == id.len || view_eq_str(view_skip(id, colon + 1), text_at(v, "backend", "")));
+}
+
+/* In an object, TYPE:NAME is two levels. */
+static const struct conf_value *find_entry(const struct conf_value *v, struct view id)
+{
+    size_t colon = view_find(id, ':');
+
+    for (uint32_t i = 0; v && v->type == CONF_V_ARRAY && i < v->count; i++) {
+        if (is_element(v->items[i], id))
+            return v->items[i];
+    }
+    if (conf_value_get(v, id) || colon == id.len)
+        return conf_value_get(v, id);
+    return conf_value_get(conf_value_get(v, (struct view){ id.p, colon }), view_skip(id, colon + 1));
+}
+
+static const struct conf_value *settings_at(const struct call *c, const char *place)
+{
+    const struct conf_value *v = c->conf->_tree;
+    unsigned                 parameter = 0;
+
+    for (struct view rest = view_of(place); rest.len > 0;) {
+        struct view name = { rest.p, view_find(rest, ' ') };
+
+        v = view_eq_str(name, "{}") ? find_entry(v, c->path[parameter++]) : conf_value_get(v, name);
+        rest = view_skip(rest, min_size(name.len + 1, rest.len));
+    }
+    return v;
+}
+
+void entity_tag_make_key(const struct broker *b)
+{
+    struct tables *t = b->state->tables;
+    struct buffer  row = {};
+    char           key[TOKEN_TEXT + 1];
+
+    if (!tables_get(t, TABLES_FEATURES, KEY_ROW, &row)) {
+        struct tables_request *r = tables_request_new();
+
+        random_text(key, TOKEN_TEXT / 2);
+        tables_request_put(r, TABLES_FEATURES, TABLES_IF_ABSENT, KEY_ROW, view_of(key));
+        (void)!tables_commit_wait(t, r); /* the next change tries again */
+    }
+    buffer_fini(&row);
+}
+
+/* Takes the document over. With a key, the tag tells nothing about the text. */
+static struct entity_tag digest_of(json_t *document, struct view key)
+{
+    char             *text = json_dumps(document, JSON_COMPACT | JSON_SORT_KEYS | JSON_ENCODE_ANY);
+    struct view       digested = view_of(text ? text : "");
+    unsigned char     mac[EVP_MAX_MD_SIZE] = {};
     struct entity_tag tag;
 
-    (void)snprintf(tag.text, sizeof(tag.text), "\"%016" PRIx64 "\"", stable_hash(text ? view_of(text) : body));
+    if (key.len > 0) {
+        (void)HMAC(EVP_sha256(), key.p, (int)key.len, (const unsigned char *)digested.p, digested.len, mac, NULL);
+        digested = (struct view){ (const char *)mac, sizeof(mac) };
+    }
+    (void)snprintf(tag.text, sizeof(tag.text), "\"%016" PRIx64 "\"", stable_hash(digested));
     free(text);
-    json_decref(settings);
     json_decref(document);
     return tag;
+}
+
+/* `stored` gets the settings. Without a key, no secret has been changed yet, and none may be part of a tag. */
+static struct entity_tag tag_with_settings(const struct call *c, const struct conf_value *v, json_t *stored)
+{
+    json_t           *hidden = settings_json(v, true), *clear = settings_json(v, false);
+    struct buffer     key = {};
+    bool          is_keyed =
+        v && !json_equal(hidden, clear) && tables_get(c->broker->state->tables, TABLES_FEATURES, KEY_ROW, &key);
+    struct entity_tag tag;
+
+    (void)json_object_set(stored, "", is_keyed ? clear : hidden);
+    tag = digest_of(stored, buffer_view(&key));
+    buffer_fini(&key);
+    json_decref(clear);
+    json_decref(hidden);
+    return tag;
+}
+
+/* `body` is the answer to the GET of the call's path. */
+static struct entity_tag tag_of(const struct call *c, struct view body)
+{
+    const struct source *source = find_source(c);
+    json_t              *answer = json_text_read(body, JSON_DECODE_ANY, NULL), *value;
+    json_t              *stored = source ? json_object() : settings_without_state(answer);
+    const char          *field;
+
+    json_object_foreach(answer, field, value) {
+        if (source && conf_key_is_listed(source->fields, field))
+            (void)json_object_set(stored, field, value);
+    }
+    json_decref(answer);
+    return source && source->place ? tag_with_settings(c, settings_at(c, source->place), stored)
+                                   : digest_of(stored, VIEW_NONE);
 }
 
 /* As in EMQX, the rules for everybody are replaced with POST. */
@@ -68,7 +212,7 @@ static bool read_current_tag(struct call *c, struct entity_tag *tag)
     struct buffer body = { 0 };
     bool          exists = admin_request(c->admin, "GET", path, NULL, &body) == 200;
 
-    *tag = tag_of(buffer_view(&body));
+    *tag = tag_of(c, buffer_view(&body));
     buffer_fini(&body);
     free(path);
     return exists;
@@ -127,17 +271,11 @@ static void run_conditional_change(struct call *c, route_fn *handler)
     buffer_fini(&key);
 }
 
-/* /configs shows one section, or JSON, on request. Its tag is still that of the whole, and is read first so that it is not newer
- * than the answer. */
 static void run_read(struct call *c, route_fn *handler)
 {
-    struct entity_tag of_whole;
-    bool              has_views = strcmp(c->route->path, "/configs") == 0 && read_current_tag(c, &of_whole);
-
     handler(c);
     if (c->response->status == 200 && !c->response->stream && can_be_replaced(c->route))
-        http_response_header(c->response, "ETag",
-                             (has_views ? of_whole : tag_of(buffer_view(&c->response->body))).text);
+        http_response_header(c->response, "ETag", tag_of(c, buffer_view(&c->response->body)).text);
 }
 
 void entity_tag_run(struct call *c, route_fn *handler)

@@ -391,6 +391,42 @@ static bool check_dry_run(struct call *c)
     return false;
 }
 
+/* Whether the path is that of another deletion once its empty segments are names: DELETE /trace/ is no DELETE /trace. */
+static bool has_empty_name(const struct call *c)
+{
+    struct view         path = view_skip(c->request->head.path, strlen(BASE)), ignored[PATH_PARAMS_MAX];
+    struct buffer       filled = {};
+    const struct route *meant;
+
+    for (size_t i = 0; i < path.len; i++)
+        buffer_printf(&filled, path.p[i] == '/' && (i + 1 == path.len || path.p[i + 1] == '/') ? "%c-" : "%c",
+                      path.p[i]);
+    meant = find_route(buffer_view(&filled), HTTP_DELETE, ignored, &(bool){ false });
+    buffer_fini(&filled);
+    return meant && meant != c->route;
+}
+
+/* An unset variable of a script must not widen a deletion to everything. */
+static bool check_selection(struct call *c)
+{
+    bool        is_deletion = c->route->method == HTTP_DELETE;
+    struct view empty = is_deletion && has_empty_name(c) ? VIEW("a name in the path") : VIEW_NONE;
+
+    if (!is_deletion && c->route->answer != api_config_reset)
+        return true;
+    for (struct view rest = view_of(c->route->query); rest.len > 0 && !empty.p;) {
+        struct route_param p = take_param(&rest);
+
+        for (unsigned i = 0; i < c->query_count; i++) {
+            if (view_eq(c->query[i].name, p.name) && c->query[i].value.len == 0)
+                empty = p.name;
+        }
+    }
+    if (empty.p)
+        reply_error(c, 400, "BAD_REQUEST", "%.*s is empty; nothing was changed", VIEW_ARG(empty));
+    return !empty.p;
+}
+
 /* False after an answer. */
 static bool check_count(struct call *c, const char *name, unsigned max)
 {
@@ -689,7 +725,8 @@ static void answer_route(struct call *c)
         reply_error(c, 501, "NOT_IMPLEMENTED", "%s: not built yet", c->route->tag);
         return;
     }
-    if (!read_query(c) || !read_body(c) || !check_dry_run(c) || !check_no_namespace(c) || !check_no_node_files(c))
+    if (!read_query(c) || !read_body(c) || !check_dry_run(c) || !check_selection(c) || !check_no_namespace(c) ||
+        !check_no_node_files(c))
         return;
     if (consequences_are_asked_for(c)) {
         consequences_answer(c);

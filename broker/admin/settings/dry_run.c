@@ -359,6 +359,16 @@ static void check_output_files(const struct conf *conf)
         check_writable("log.audit.path", conf->log.audit.path, false);
 }
 
+/* The first attempt is silent, because a new master key fails before the previous one is tried. */
+static void check_encryption(const struct conf *conf)
+{
+    begin_step(NULL, CONF_WARNING);
+    if (durable_store_check_encryption(conf))
+        return;
+    begin_step("durable.encryption", CONF_WARNING);
+    (void)!durable_store_check_encryption(conf);
+}
+
 /* ---- in the order of the start ---- */
 
 static void run_steps(struct conf *conf, bool is_offline)
@@ -370,8 +380,7 @@ static void run_steps(struct conf *conf, bool is_offline)
     check_output_files(conf);
     begin_step("node.data_dir", CONF_WARNING);
     (void)!emqx_data_check(conf); /* it logs why */
-    begin_step("durable.encryption", CONF_WARNING);
-    durable_store_check_key(&conf->durable.encryption);
+    check_encryption(conf);
     begin_step("cluster.link", CONF_WARNING);
     if (node_state_expects_peers(conf->data_dir, conf))
         link_setup_check(conf, step.report);

@@ -67,14 +67,19 @@ bool obstacles_has_login(const struct conf *conf, const struct conf_listener *l)
     return has_exhook_server(conf);
 }
 
-static bool serves_other_hosts(const struct conf *conf, const struct conf_listener *l)
+bool obstacles_lacks_certificate(const struct conf *conf, const struct conf_listener *l)
 {
     char *certificate = conf_expand_path(conf, l->ssl_options.certfile);
     bool  lacks_certificate = (l->type == CONF_SSL || l->type == CONF_WSS) &&
                               !conf_listener_names_certificate(conf, l) && access(certificate, F_OK) != 0;
 
     free(certificate);
-    return l->enable && !lacks_certificate && !conf_listener_is_on_loopback(l);
+    return lacks_certificate;
+}
+
+static bool serves_other_hosts(const struct conf *conf, const struct conf_listener *l)
+{
+    return l->enable && !obstacles_lacks_certificate(conf, l) && !conf_listener_is_on_loopback(l);
 }
 
 static bool admits_somebody(const struct conf *conf, const struct conf_listener *l)

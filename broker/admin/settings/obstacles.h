@@ -36,6 +36,8 @@ void obstacles_note_missing_shell(const char *indent, struct buffer *out);
 
 /* Whether the listener has an enabled authenticator, or an ExHook server that may decide. */
 bool obstacles_has_login(const struct conf *conf, const struct conf_listener *l);
+/* Whether the listener needs a certificate, names none, and does not find the default one. */
+bool obstacles_lacks_certificate(const struct conf *conf, const struct conf_listener *l);
 /* Whether the listener serves other hosts, and refuses all of them for lack of an authenticator. */
 bool obstacles_refuses_all(const struct conf *conf, const struct conf_listener *l);
 /* The same, of a listener that is meant to be used: the settings name it, or no other listener can be used. */

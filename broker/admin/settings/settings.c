@@ -11,8 +11,10 @@
 #include "bridge/bridge.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/routing/entity_tag.h"
 #include "broker/admin/settings/auth_data.h"
+#include "broker/admin/settings/change_effects.h"
 #include "broker/admin/settings/changed_keys.h"
 #include "broker/admin/settings/dry_run.h"
 #include "broker/admin/settings/file_faults.h"
@@ -22,6 +24,7 @@
 #include "broker/admin/settings/setting_levels.h"
 #include "broker/admin/settings/settings_in_force.h"
 #include "broker/admin/settings/shared_settings.h"
+#include "broker/admin/settings/start_faults.h"
 #include "broker/admin/signon/signon.h"
 #include "broker/core/broker.h"
 #include "broker/core/transport/listener.h"
@@ -51,7 +54,6 @@ struct inspection {
     json_t        *changed;    /* { key: as it is shown, null when it goes } */
     bool           is_import;  /* settings of another installation, whose wrong values only raise alarms */
     bool           is_reload;  /* of the node's own files */
-    bool           binds_ports; /* on a single broker too, a listener must be able to open its port */
     bool           is_merge;   /* of a document, so the sources that it omits stay */
     struct buffer *held_ports; /* descriptors of the new listeners' addresses; NULL: they are only probed */
 };
@@ -116,10 +118,10 @@ static void check_address(struct inspection *in, const struct conf_listener *l, 
     if (!l->enable || keeps_address(conf_listener_find(in->broker->conf, l->type, l->name), l))
         return;
     error = listener_check_address(l, id, why);
-    if (error == 0 && in->held_ports)
+    if (error == 0 && in->held_ports && !in->is_import)
         buffer_append(in->held_ports, &(int){ listener_hold_address(l) }, sizeof(int));
-    if (error == 0 || (error == EADDRINUSE && port_is_handed_over(in, l)))
-        return;
+    if (error == 0 || (error == EADDRINUSE && (in->is_import || port_is_handed_over(in, l))))
+        return; /* the broker that an import comes from may still have the port */
     add_error(in, key, why);
 }
 
@@ -135,7 +137,7 @@ static void check_listener(struct inspection *in, const struct conf_listener *l)
     check_chain(in, id, prefix, l->authentication, l->authentication_count);
     if (!in->is_reload || conf_listener_names_certificate(in->candidate, l)) /* else it stays closed, as at a start */
         check_tls(in, l, id, key);
-    if ((in->broker->asks || in->binds_ports) && !in->is_import) /* the exporting broker may still have the port */
+    if (in->broker->asks || !in->is_reload)
         check_address(in, l, id, key);
 }
 
@@ -277,6 +279,7 @@ static bool check(void *arg, struct conf *candidate)
         check_access(in);
     if (is_touched(in, "dashboard.sso"))
         check_sign_on(in);
+    start_faults_find_new(&(struct start_trial){ in->broker->conf, candidate, in->changed, in->held_ports, add_error, in });
     conf_each_bundle_use(candidate->_tree, in->is_import ? excuse_missing_bundle : check_bundle_use, in);
     return json_object_size(in->errors) == 0;
 }
@@ -437,6 +440,18 @@ static enum status check_on_other_nodes(const struct inspection *in, const char 
     return st;
 }
 
+/* For this node's own change, and for its dry run. The caller releases `changed` and the ports. */
+static struct inspection inspection_of(struct broker *b, const struct conf_change *change, json_t *errors,
+                                       struct buffer *held_ports)
+{
+    return (struct inspection){ .broker = b,
+                                .held_ports = held_ports,
+                                .errors = errors,
+                                .changed = json_object(),
+                                .is_import = change->is_import,
+                                .is_merge = change->is_document && !change->by_root && !change->prunes };
+}
+
 /* By the other nodes. This one still holds its new ports, so a node on the same host finds them taken. */
 static enum status agree(void *arg, const char *file)
 {
@@ -449,6 +464,8 @@ static enum status agree(void *arg, const char *file)
     release_ports(in->held_ports);
     if (st == ST_OK)
         st = shared_settings_propose(file, view_of(text ? text : ""));
+    if (st == ST_OK)
+        entity_tag_make_key(in->broker);
     free(text);
     json_decref(note);
     return st;
@@ -459,13 +476,7 @@ static enum status apply_once(struct admin *a, const struct conf_change *change,
 {
     struct broker           *b = admin_broker(a);
     struct buffer            held_ports = { 0 };
-    struct inspection        in = { .broker = b,
-                                    .held_ports = &held_ports,
-                                    .errors = errors,
-                                    .changed = json_object(),
-                                    .is_import = change->is_import,
-                                    .binds_ports = change->file != NULL,
-                                    .is_merge = change->is_document && !change->by_root && !change->prunes };
+    struct inspection        in = inspection_of(b, change, errors, &held_ports);
     struct conf             *before = conf_ref(b->conf);
     char                    *path = settings_file(b);
     struct conf_cluster_file file = { .source = &b->source, .path = path, .error = add_error, .check = check_own_change, .agree = agree, .arg = &in, .in_force = settings_in_force(b) };
@@ -530,7 +541,8 @@ static bool check_and_keep(void *arg, struct conf *candidate)
 enum status settings_preview(struct admin *a, const struct conf_change *change, struct settings_preview *out)
 {
     struct broker           *b = admin_broker(a);
-    struct previewing        p = { { .broker = b, .errors = json_object(), .changed = json_object(), .is_import = change->is_import, .binds_ports = change->file != NULL }, out };
+    struct buffer            held_ports = { 0 };
+    struct previewing        p = { inspection_of(b, change, json_object(), &held_ports), out };
     char                    *path = settings_file(b);
     struct conf_cluster_file file = { .source = &b->source,
                                       .path = path,
@@ -543,6 +555,7 @@ enum status settings_preview(struct admin *a, const struct conf_change *change, 
 
     *out = (struct settings_preview){ p.inspection.errors, json_object(), p.inspection.changed, NULL };
     st = change_file(b, &file, change);
+    release_ports(&held_ports);
     free(path);
     return out->conf ? ST_OK : st;
 }
@@ -669,6 +682,23 @@ static json_t *wrapped(const struct view *place, unsigned depth, json_t *value)
     return value;
 }
 
+/* ST_OK: the call has its answer. */
+static enum status answer_dry_run(struct call *c, const struct conf_change *change, json_t *errors)
+{
+    struct settings_preview preview;
+    enum status             st = settings_preview(c->admin, change, &preview);
+
+    if (st == ST_OK) {
+        json_t *sentences = json_array();
+
+        change_effects(c->conf, preview.conf, change->is_deletion, sentences);
+        consequences_pass(c, sentences);
+    }
+    (void)json_object_update(errors, preview.errors);
+    settings_preview_fini(&preview);
+    return st;
+}
+
 static bool put(struct call *c, const struct view *place, unsigned depth, json_t *value, bool replace)
 {
     json_t            *all = wrapped(place, depth, value), *errors = json_object();
@@ -680,7 +710,9 @@ static bool put(struct call *c, const struct view *place, unsigned depth, json_t
                                   .is_deletion = c->route->method == HTTP_DELETE,
                                   .refuse_unknown = depth <= 1 && json_is_object(value) };
     struct conf_change none = { .text = VIEW("") }; /* it still reads secrets and other files again */
-    enum status        st = apply_once(c->admin, is_written_back ? &none : &change, errors);
+    bool               is_dry_run = consequences_are_asked_for(c);
+    enum status        st = is_dry_run ? answer_dry_run(c, is_written_back ? &none : &change, errors)
+                                       : apply_once(c->admin, is_written_back ? &none : &change, errors);
 
     overtaken = st == ST_BUSY;
     if (st == ST_OK)
@@ -692,7 +724,7 @@ static bool put(struct call *c, const struct view *place, unsigned depth, json_t
     free(text);
     json_decref(all);
     json_decref(errors);
-    return st == ST_OK;
+    return st == ST_OK && !is_dry_run;
 }
 
 bool settings_set(struct call *c, const struct view *place, unsigned depth, json_t *value)

@@ -21,7 +21,8 @@ void settings_change(struct call *c, void (*fn)(struct call *c));
 void settings_update(struct call *c, void (*show)(struct call *c), void (*fn)(struct call *c));
 
 /* What stands at a place ("listeners", "tcp", "new") becomes `value`, which is taken over; NULL: it goes. False after an
- * answer that says why not: nothing has changed. Else c->conf is the snapshot with it. Depth 0: each root that `value` has is replaced. */
+ * answer that says why not, or that of a dry run (consequences.h): nothing has changed.
+ * Else c->conf is the snapshot with it. Depth 0: each root that `value` has is replaced. */
 MUST_USE bool settings_set(struct call *c, const struct view *place, unsigned depth, json_t *value);
 /* The same, but what `value` does not name stays. */
 MUST_USE bool settings_merge(struct call *c, const struct view *place, unsigned depth, json_t *value);

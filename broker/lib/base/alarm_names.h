@@ -55,6 +55,7 @@
 #define ALARM_DEVICE_OFFLINE "device_offline"
 #define ALARM_DEVICE_PERIODS_MISSED "device_periods_missed"
 #define ALARM_DEVICE_RECORD_WAITING "device_record_waiting"
+#define ALARM_DEVICE_RECORDS_UNRECEIVED "device_records_unreceived"
 #define ALARM_DISK_COPY_WAITS "disk_copy_waits"
 #define ALARM_DISK_DROPPING "disk_dropping"
 #define ALARM_DISK_FAILED "disk_failed"

@@ -159,7 +159,7 @@ async function asking() {
   await visit('clients/historian')
   assert.match(await questionOf('Unsubscribe'), /are deleted. The session has 3 waiting messages/)
   await visit('authentication')
-  assert.match(await questionOf('Delete'), /deletes 2 logins. No other authenticator/)
+  assert.match(await questionOf('Delete'), /deletes 2 logins.*connect without a login/s)
   await visit('export')
   await press('Create export')
   await text(/^Created mainspring-export/)

@@ -30,7 +30,7 @@ function uploadForm(place) {
         for (const kind of ["chain", "key", "ca"]) if (typed[kind].size) parts.set(kind, typed[kind]);
         if ([...parts].length === 0) throw new Error("Choose a certificate chain, a private key or CA certificates.");
         if (parts.has("chain") || parts.has("key")) parts.set("key_password", typed.key_password ?? "");
-        return await isConfirmed({ ifAny: `Upload to the existing ${typed.name}?` }, "POST", bundlePath(typed.name)) && api("POST", bundlePath(typed.name), parts);
+        return await isConfirmed({ ifAny: `Upload to the existing ${typed.name}?` }, "POST", bundlePath(typed.name), parts) && api("POST", bundlePath(typed.name), parts);
     });
     return form;
 }

@@ -30,8 +30,11 @@ async function show(place) {
         if (names.join() !== [...select.options].map((option) => option.value).join()) select.replaceChildren(...choice("node", names, select.value).options);
     }
 
-    submit(place, form, async ({ node, wait, rate, redirect }) => await isConfirmed(`Disconnect all clients of ${node}?`, "POST", path(node, "start"), {}) &&
-        api("POST", path(node, "start"), { wait_health_check: Number(wait), conn_evict_rate: Number(rate), redirect_to: redirect }));
+    submit(place, form, async ({ node, wait, rate, redirect }) => {
+        const request = ["POST", path(node, "start"), { wait_health_check: Number(wait), conn_evict_rate: Number(rate), redirect_to: redirect }];
+
+        return await isConfirmed(`Disconnect all clients of ${node}?`, ...request) && api(...request);
+    });
     place.append(h("p", {}, "A draining node reports itself unavailable, refuses new clients and disconnects its own. A single node needs an address to redirect them to."), form, list);
     return poll(place, EVERY_MS, async () => {
         const [nodes, { evacuations }] = await Promise.all([get("/nodes"), get("/load_rebalance/global_status")]);

@@ -65,7 +65,7 @@ async function list(place) {
         const body = new FormData();
 
         body.append("filename", file);
-        return await isConfirmed({ ifAny: `Replace the table ${name}?` }, "POST", path) && api("POST", path, body);
+        return await isConfirmed({ ifAny: `Replace the table ${name}?` }, "POST", path, body) && api("POST", path, body);
     });
     place.append(h("p", {}, "A rule adds a table's columns to a message with ", h("code", {}, "JOIN"), ". The first line of the file names the columns. A new upload keeps their types and the key column."), form,
         ...takeImportWarnings().map((warning) => h("p.doubt", { role: "status" }, warning)), card("", table([

@@ -1,0 +1,14 @@
+#pragma once
+/*
+ * change_effects.h - the rules, logins and listeners that a valid change of the settings breaks or opens, as sentences.
+ *
+ * What is broken or open before the change is not named.
+ *
+ * Threads    main.
+ */
+#include <jansson.h>
+
+struct conf;
+
+/* Appends to the array `sentences`. With `is_deletion`, the caller has named what is deleted, so only its effects are told. */
+void change_effects(const struct conf *before, const struct conf *after, bool is_deletion, json_t *sentences);
