@@ -416,10 +416,10 @@ void admin_start(struct admin *a)
     monitor_start(conf->durable.small_footprint ? NULL : b->data_dir,
                   (unsigned)(conf->dashboard.sample_interval / 1000));
     conf_unref(conf);
+    digests_start(b); /* first, so that the audit record of a change has its files */
     audit_start();
     invalid_settings_start(b);
     file_faults_start(b);
-    digests_start(b);
     signon_start(b);
     elsewhere_start(a);
     a->started = true;

@@ -716,8 +716,7 @@ enum status conf_cluster_file_change(const struct conf_cluster_file *f, const st
     hocon_init(&p.before, &p.report);
     if ((c->file ? hocon_add_file(&p.wanted, c->file, true) : hocon_add_text(&p.wanted, "request", c->text)) == ST_OK)
         asked = hocon_resolve(&p.wanted);
-    if (asked && c->file && f->stores != CONF_STORES_NO_FILES &&
-        !(asked = applied_files_store(&p.wanted.arena, f, c, asked)))
+    if (asked && c->file && !(asked = applied_files_store(&p.wanted.arena, f, c, asked)))
         goto out;
     if (asked && change_one_entry(&p, asked, &st))
         goto out;

@@ -28,13 +28,6 @@ struct conf_in_force {
     struct conf  *next;    /* set by such a change: the snapshot for the new file, with one reference */
 };
 
-/* Which of the tag lists and files of access rules that an applied file names are stored with it (changes/applied_files.h). */
-enum conf_stores {
-    CONF_STORES_NO_FILES,
-    CONF_STORES_OTHER_FILES, /* those that the node would not find at their path */
-    CONF_STORES_ALL_FILES,
-};
-
 struct conf_cluster_file {
     const struct conf_source *source;
     const char               *path;
@@ -49,7 +42,6 @@ struct conf_cluster_file {
     void *arg;    /* of all of them */
     struct conf_in_force *in_force;    /* may be NULL */
     const struct conf    *running;     /* whose settings the author of a change was shown; may be NULL */
-    enum conf_stores      stores;
 };
 
 struct conf_change {

@@ -6,17 +6,20 @@
 #include <pthread.h>
 #include <stdlib.h>
 
+#include "auth/authz/acl_file.h"
 #include "broker/admin/routing/route.h"
 #include "broker/admin/settings/agreement.h"
 #include "broker/admin/settings/partial_change.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
 #include "broker/core/transport/listener.h"
+#include "broker/lib/base/file.h"
 #include "broker/lib/base/file_io.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/base/version.h"
 #include "broker/lib/expr/json_text.h"
+#include "conf/settings/changes/applied_files.h"
 #include "conf/settings/convert.h"
 #include "conf/settings/load.h"
 #include "conf/settings/place.h"
@@ -32,6 +35,8 @@ enum key_kind {
 static struct {
     pthread_mutex_t lock;
     json_t         *files;    /* { key: { file, digest, stamp, watched } }; main replaces it, and reads without the lock */
+    json_t         *previous_files; /* main's: `files` before the last change */
+    bool            has_peers;
     json_t         *sections; /* { section: { digest } } */
     struct conf    *summed;   /* one reference: the settings of `sections`; NULL: there are none yet */
     json_t         *states;   /* { "the state of listener ID": { digest } } */
@@ -66,6 +71,8 @@ struct walk {
     const struct conf          *conf;
     void (*visit)(struct walk *w, const char *key, enum key_kind kind, const char *text);
     json_t                     *parts;
+    enum conf_file              file;    /* what the visited setting names */
+    json_t                     *by_path; /* the parts of the files so far, because many devices may share one */
     const struct conf_value    *other_actions; /* the actions that are shared with these are left out; may be NULL */
     bool                        subtracts;
     const struct conf_listener *listener; /* the last one that the walk has entered */
@@ -89,6 +96,7 @@ static void visit_text(struct walk *w, const char *key, const struct conf_place 
 {
     enum key_kind kind = kind_of_setting(w, at);
 
+    w->file = conf_place_file(at);
     if (kind != KEY_OWN)
         w->visit(w, key, strstr(text, "-----BEGIN ") ? KEY_SHARED : kind, text);
 }
@@ -142,6 +150,18 @@ static void visit_field(struct walk *w, const char *key, const struct conf_row *
     buffer_fini(&text);
 }
 
+/* Every source of access rules has the key `path`, but only some read it. */
+static bool is_unread_rule_file(const struct conf *conf, const void *field)
+{
+    for (size_t i = 0; i < conf->authorization.sources_count; i++) {
+        const struct conf_authz_source *s = &conf->authorization.sources[i];
+
+        if (field == &s->path)
+            return !s->enable || strcmp(s->type, "file") != 0 || *s->rules;
+    }
+    return false;
+}
+
 static bool visit_setting(void *arg, const char *key, const struct conf_row *row, const void *field)
 {
     struct walk *w = arg;
@@ -154,7 +174,8 @@ static bool visit_setting(void *arg, const char *key, const struct conf_row *row
         w->listener = NULL;
         (void)snprintf(w->section, sizeof(w->section), "%.*s", (int)strcspn(key, "."), key);
     }
-    if (field && !is_copy && !conf_row_has_no_effect(row) && (!w->listener || w->listener->enable))
+    if (field && !is_copy && !is_unread_rule_file(w->conf, field) && !conf_row_has_no_effect(row) &&
+        (!w->listener || w->listener->enable))
         visit_field(w, key, row, field);
     return true;
 }
@@ -177,8 +198,10 @@ static void add_to_section(struct walk *w, const char *key, enum key_kind kind, 
     json_t  *part;
     uint64_t digest, sum;
 
-    if (kind != KEY_SHARED)
+    if (kind != KEY_SHARED && w->file != CONF_FILE_TAGS)
         return;
+    if (kind != KEY_SHARED) /* a file's part is compared only among the nodes that have it */
+        text = *text ? "a file" : "";
     if (!json_object_get(w->parts, w->section))
         (void)json_object_set_new(w->parts, w->section, json_object());
     part = json_object_get(w->parts, w->section);
@@ -243,12 +266,12 @@ uint64_t digest_of_file(const char *path)
     return digest;
 }
 
-static json_t *file_part(const char *key, const char *path, bool is_watched)
+/* Reads the file unless `known`, which may be NULL, is its part and still holds. */
+static json_t *file_part(const json_t *known, const char *path, bool is_watched, bool is_secret)
 {
-    const json_t *known = json_object_get(own.files, key);
-    json_t       *part = json_pack("{s:o, s:b}", "file", json_text(view_of(path)), "watched", (int)is_watched);
-    uint64_t      stamp = text_file_stamp(path, 0);
-    bool          is_unchanged = strcmp(json_text_at(known, "file"), path) == 0 && get_number(known, "stamp") == stamp;
+    json_t  *part = json_pack("{s:o, s:b, s:b}", "file", json_text(view_of(path)), "watched", (int)is_watched, "secret", (int)is_secret);
+    uint64_t stamp = text_file_stamp(path, 0);
+    bool     is_unchanged = strcmp(json_text_at(known, "file"), path) == 0 && get_number(known, "stamp") == stamp;
 
     set_number(part, "stamp", stamp);
     set_number(part, "digest", is_unchanged ? get_number(known, "digest") : digest_of_file(path));
@@ -257,13 +280,30 @@ static json_t *file_part(const char *key, const char *path, bool is_watched)
 
 static void add_file(struct walk *w, const char *key, enum key_kind kind, const char *text)
 {
-    char *path;
+    bool             is_secret = w->file == CONF_FILE_KEY || w->file == CONF_FILE_OTHER; /* such as a file of passwords */
+    struct file_path path;
+    json_t          *known, *part;
 
     if (kind == KEY_SHARED || !*text)
         return;
-    path = conf_expand_path(w->conf, text);
-    (void)json_object_set_new(w->parts, key, file_part(key, path, kind == KEY_WATCHED_FILE));
-    free(path);
+    path = conf_named_file_path(w->conf, w->file, text);
+    known = json_object_get(w->by_path, path.text);
+    part = file_part(known ? known : json_object_get(own.files, key), path.text, kind == KEY_WATCHED_FILE, is_secret);
+    (void)json_object_set_nocheck(w->by_path, path.text, part);
+    (void)json_object_set_new(w->parts, key, part);
+}
+
+/* The parts of the files that the snapshot names, as they are now. */
+static json_t *read_files(const struct conf *conf)
+{
+    struct walk w = { .conf = conf, .visit = add_file, .parts = json_object(), .by_path = json_object() };
+
+    conf_walk(conf, visit_setting, &w);
+    w.file = CONF_FILE_ACCESS_RULES;
+    if (!conf_key_is_set(conf, "authorization.sources"))
+        add_file(&w, "authorization.sources", KEY_FILE, ACL_DEFAULT_FILE);
+    json_decref(w.by_path);
+    return w.parts;
 }
 
 /* Takes over `parts`, which may be NULL. */
@@ -275,34 +315,73 @@ static void replace_parts(json_t **place, json_t *parts)
     (void)pthread_mutex_unlock(&own.lock);
 }
 
-/* Of the watched files, and of those whose key begins with `also_below`, which may be NULL. */
-static void refresh_files(const char *also_below)
+/* Of the watched files. The change of one rule or action also reloads authentication, authorization and devices. */
+static void refresh_files(bool has_changed_rule)
 {
     json_t     *files = json_object(), *part;
     const char *key;
 
     json_object_foreach(own.files, key, part) {
         bool is_watched = json_is_true(json_object_get(part, "watched"));
-        bool is_read = is_watched || (also_below && view_starts_with(view_of(key), view_of(also_below)));
+        bool is_read = is_watched || (has_changed_rule && (view_starts_with(view_of(key), VIEW("auth")) ||
+                                                           view_starts_with(view_of(key), VIEW("devices."))));
 
-        (void)json_object_set_new(
-            files, key, is_read ? file_part(key, json_text_at(part, "file"), is_watched) : json_deep_copy(part));
+        (void)json_object_set_new(files, key,
+                                  is_read ? file_part(part, json_text_at(part, "file"), is_watched,
+                                                      json_is_true(json_object_get(part, "secret")))
+                                          : json_deep_copy(part));
     }
     replace_parts(&own.files, files);
 }
 
 static void on_conf_changed(UNUSED struct broker *b, const struct conf *before, const struct conf *after)
 {
-    if (before && conf_is_same_load(before, after)) {
-        refresh_files("auth"); /* the change of one rule reloads only authentication and authorization */
-    } else {
-        struct walk w = { .conf = after, .visit = add_file, .parts = json_object() };
-
-        conf_walk(after, visit_setting, &w);
-        replace_parts(&own.files, w.parts);
-    }
+    json_decref(own.previous_files);
+    own.previous_files = json_incref(own.files);
+    if (before && conf_is_same_load(before, after))
+        refresh_files(true);
+    else
+        replace_parts(&own.files, read_files(after));
     atomic_store(&described, after);
     atomic_fetch_add(&version, 1);
+}
+
+/* The digest of a secret file would let a reader test guesses of its content. */
+static json_t *shown_file(const json_t *part, bool is_new)
+{
+    const char *path = json_text_at(part, "file"), *where = is_new && own.has_peers ? ", on this node" : "";
+
+    if (json_is_true(json_object_get(part, "secret")))
+        return json_sprintf("%s (%s content%s)", path, is_new ? "new" : "old", where);
+    return json_sprintf("%s (digest %s%s)", path, json_text_at(part, "digest"), where);
+}
+
+/* Watched files are left out, because they apply without a change. Another path is a change of the setting's value. */
+static void compare_files(const json_t *before, json_t *after, json_t *changes)
+{
+    const char *key;
+    json_t     *now;
+
+    json_object_foreach(after, key, now) {
+        const json_t *was = json_object_get(before, key);
+
+        if (json_is_false(json_object_get(now, "watched")) &&
+            json_equal(json_object_get(was, "file"), json_object_get(now, "file")) &&
+            get_number(was, "digest") != get_number(now, "digest"))
+            (void)json_array_append_new(changes, json_pack("{s:s, s:o, s:o}", "key", key, "from", shown_file(was, false), "to", shown_file(now, true)));
+    }
+}
+
+void digests_add_file_changes(const struct conf *before, const struct conf *after, json_t *changes)
+{
+    if (after && digests_describe(after)) {
+        compare_files(before == after ? own.files : own.previous_files, own.files, changes);
+    } else if (digests_describe(before)) {
+        json_t *files = read_files(after ? after : before);
+
+        compare_files(own.files, files, changes);
+        json_decref(files);
+    }
 }
 
 /* ---- listeners that run ---- */
@@ -350,23 +429,24 @@ static void refresh_states(const struct broker *b)
 
 void digests_start(struct broker *b)
 {
-    if (!b->asks)
-        return;
+    own.has_peers = b->asks != NULL;
     on_conf_changed(b, NULL, b->conf);
     hook_add_conf_changed(on_conf_changed);
 }
 
 void digests_poll(const struct broker *b)
 {
-    if (!own.files)
+    if (!own.files || !own.has_peers)
         return;
-    refresh_files(NULL);
+    refresh_files(false);
     refresh_states(b);
 }
 
 void digests_stop(void)
 {
+    atomic_store(&described, NULL);
     replace_parts(&own.files, NULL);
+    replace_parts(&own.previous_files, NULL);
     replace_parts(&own.states, NULL);
     replace_parts(&own.stops, NULL);
     (void)pthread_mutex_lock(&own.lock);

@@ -9,7 +9,7 @@
  * A part is a top-level section, an enabled listener, its state, or the lines of a file that a setting names. Left out is what is a
  * node's own: names, addresses, paths, its certificate and key, and the tuning of its log and disk.
  *
- * Threads    start, poll, stop, expect_listener: main. The rest: any.
+ * Threads    start, poll, stop, expect_listener, add_file_changes: main. The rest: any.
  */
 #include <jansson.h>
 
@@ -18,7 +18,7 @@
 struct broker;
 struct conf;
 
-/* Reads the named files, now and at each reload. Does nothing on a single node. */
+/* Reads the named files, now and at each reload. */
 void digests_start(struct broker *b);
 /* Once a second: follows the listeners' states, and the files that the node reads again without a reload. */
 void digests_poll(const struct broker *b);
@@ -26,6 +26,9 @@ void digests_stop(void);
 
 /* The caller owns the result. */
 json_t *digests_own(struct broker *b);
+/* Appends { key, from, to } for each file that keeps its path and has other content. Either `after` has just replaced `before`,
+ * or `before` is in force and `after` is a candidate; NULL is a reload of the same settings. */
+void digests_add_file_changes(const struct conf *before, const struct conf *after, json_t *changes);
 /* False while the change to this snapshot is still being put in force, and after the next one. */
 bool digests_describe(const struct conf *conf);
 /* Grows with each change of the settings. */

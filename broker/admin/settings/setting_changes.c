@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "broker/admin/settings/digests.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/changes/entries.h"
@@ -122,4 +123,5 @@ static void note_difference(void *arg, const char *key, const char *before, cons
 void setting_changes(const struct conf *before, const struct conf *after, json_t *changes)
 {
     (void)conf_diff_brief(before, after, note_difference, &(struct comparison){ before, after, changes });
+    digests_add_file_changes(before, after, changes);
 }

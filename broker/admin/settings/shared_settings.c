@@ -12,6 +12,7 @@
 #include "broker/admin/access/audit.h"
 #include "broker/admin/admin.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/settings/digests.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/admin/settings/settings_in_force.h"
 #include "broker/core/broker.h"
@@ -24,8 +25,10 @@
 #include "broker/lib/base/shutdown.h"
 #include "broker/store/backup_settings.h"
 #include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "cluster/membership/membership.h"
 #include "cluster/tables/tables.h"
+#include "conf/settings/changes/applied_files.h"
 
 #define PART_BYTES (16u * 1024) /* a reader takes parts of any size */
 #define KEY_BYTES  48
@@ -35,7 +38,8 @@
 static struct {
     struct admin       *admin;       /* NULL: not started, or stopped */
     struct broker      *broker;
-    bool                is_taking;   /* main's, as the next two: take_over() is running */
+    bool                is_taking;   /* main's, as the next three: take_over() is running */
+    unsigned long long  proposed;    /* this node's last revision, which the change itself puts in force */
     bool                file_is_ahead; /* it was replaced, but the reload failed */
     uint64_t            retry_ms;    /* monotonic */
     pthread_mutex_t     lock;
@@ -166,6 +170,14 @@ static bool is_alone(void)
     return !shared.broker->state->membership;
 }
 
+static enum conf_stores choose_stored_files(void)
+{
+    if (is_alone())
+        return CONF_STORES_OTHER_FILES;
+    /* An earlier release would not unpack them. */
+    return node_state_all_know(shared.broker->state, LINK_FEATURE_0_9) ? CONF_STORES_ALL_FILES : CONF_STORES_NO_FILES;
+}
+
 enum status shared_settings_propose(const char *file, struct view note)
 {
     struct buffer text;
@@ -179,6 +191,8 @@ enum status shared_settings_propose(const char *file, struct view note)
     if (file_read(file, SIZE_MAX, &text) == ST_OK)
         st = commit(shared.broker->state->tables, shared.revision, buffer_view(&text), note);
     buffer_fini(&text);
+    if (st == ST_OK)
+        shared.proposed = shared.revision + 1;
     if (st == ST_EXISTS || st == ST_NOT_FOUND)
         return ST_BUSY;
     if (st == ST_LIMIT && is_alone()) {
@@ -290,6 +304,28 @@ static void keep_unshared_file(struct view own)
         log_warn(NULL, "unshared_settings_replaced copy=%s/configs/cluster.hocon.unshared", shared.broker->data_dir);
 }
 
+/* The node that made a change has read its files again, even if the text has stayed the same. So the others do, too. */
+static bool has_edited_files(unsigned long long revision)
+{
+    json_t *changes = json_array();
+    bool    has;
+
+    if (revision != shared.proposed)
+        digests_add_file_changes(shared.broker->conf, NULL, changes);
+    has = json_array_size(changes) > 0;
+    json_decref(changes);
+    return has;
+}
+
+/* A wrong file raises reload_failed, and the previous content stays in force. */
+static void reload_files(void)
+{
+    struct audit_author outer = audit_set_author((struct audit_author){ .from = "cluster" });
+
+    (void)admin_reload_checked(shared.admin);
+    (void)audit_set_author(outer);
+}
+
 static void take_over(unsigned long long revision, struct view text)
 {
     struct buffer own = { 0 }, causes = { 0 };
@@ -297,6 +333,8 @@ static void take_over(unsigned long long revision, struct view text)
 
     shared.is_taking = true;
     if (read == ST_OK && view_eq(buffer_view(&own), text) && !shared.file_is_ahead) {
+        if (has_edited_files(revision))
+            reload_files();
         set_revision(revision);
     } else if (read != ST_OK && revision == 1) { /* it would be replaced without a copy */
         add_cause(&causes, "configs/cluster.hocon", status_text(read));
@@ -455,6 +493,7 @@ void shared_settings_start(struct admin *a, struct broker *b)
     buffer_init(&shared.text);
     shared.admin = a;
     shared.broker = b;
+    applied_files_set_choice(choose_stored_files);
     tables_watch(b->state->tables, TABLES_CONFIG, changed, b->state->tables);
     if (is_alone())
         tell_table();

@@ -2,7 +2,6 @@
 #include "conf/settings/changes/applied_files.h"
 
 #include <errno.h>
-#include <fnmatch.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -11,15 +10,24 @@
 #include "conf/settings/changes/stored_files.h"
 #include "conf/settings/features/managed.h"
 #include "conf/settings/hocon/edit.h"
+#include "conf/settings/place.h"
 #include "conf/settings/walk.h"
 
 struct storing {
     struct conf_arena              *arena;
     const struct conf_cluster_file *file;
     const struct conf_change       *change;
+    enum conf_stores                stores;
     struct buffer                   key;
     bool                            has_failed;
 };
+
+static enum conf_stores (*choose_stores)(void);
+
+void applied_files_set_choice(enum conf_stores (*choose)(void))
+{
+    choose_stores = choose;
+}
 
 /* `path` in the folder if it is relative and exists there; else `fallback`. */
 static struct file_path find_in(const char *folder, const char *path, struct file_path fallback)
@@ -66,20 +74,25 @@ static struct conf_value *store_file(struct storing *s, struct conf_value *v, co
     return v;
 }
 
-static struct conf_value *store_named_file(struct storing *s, struct conf_value *v, bool is_tag_list)
+struct file_path conf_named_file_path(const struct conf *conf, enum conf_file kind, const char *value)
 {
-    const struct conf *running = s->file->running;
-    char              *path = conf_expand_path(running, v->text);
-    struct file_path   own, applied; /* what the node would read for this value, and what the operator means */
-    bool               is_own;
+    char            *expanded = conf_expand_path(conf, value);
+    struct file_path path;
 
-    (void)snprintf(own.text, sizeof(own.text), "%s", path);
-    if (is_tag_list)
-        own = find_in(running->etc_dir, path, own);
-    applied = find_in(stored_files_folder(s->change->file).text, path, own);
-    is_own = is_same_file(own.text, applied.text);
-    free(path);
-    return is_own && s->file->stores == CONF_STORES_OTHER_FILES ? v : store_file(s, v, applied.text, is_own);
+    (void)snprintf(path.text, sizeof(path.text), "%s", expanded);
+    if (kind == CONF_FILE_TAGS)
+        path = find_in(conf->etc_dir, expanded, path);
+    free(expanded);
+    return path;
+}
+
+static struct conf_value *store_named_file(struct storing *s, struct conf_value *v, enum conf_file kind)
+{
+    struct file_path own = conf_named_file_path(s->file->running, kind, v->text);
+    struct file_path applied = find_in(stored_files_folder(s->change->file).text, v->text, own);
+    bool             is_own = is_same_file(own.text, applied.text);
+
+    return is_own && s->stores == CONF_STORES_OTHER_FILES ? v : store_file(s, v, applied.text, is_own);
 }
 
 /* The main file or the environment has the same path and wins, so a stored file would be refused as having no effect. */
@@ -113,16 +126,17 @@ static struct conf_value *store_below(struct storing *s, const struct conf_value
     struct conf_value *result;
 
     if (conf_value_is_scalar(v)) {
-        bool is_tag_list, is_rule_file;
+        struct conf_place place;
+        enum conf_file    kind;
 
         *buffer_reserve(&s->key, 1) = '\0';
-        is_tag_list = fnmatch("devices.*.tags_file", buffer_view(&s->key).p, 0) == 0;
-        is_rule_file =
-            fnmatch("authorization.sources.*.path", buffer_view(&s->key).p, 0) == 0 && reads_rule_file(parent);
-        if (!(is_tag_list || is_rule_file) || !*v->text || stored_files_is_value(v->text) ||
-            is_also_set_above(v, in_force))
+        place = conf_place_of(buffer_view(&s->key).p);
+        kind = conf_place_file(&place);
+        if (kind != CONF_FILE_TAGS && !(kind == CONF_FILE_ACCESS_RULES && reads_rule_file(parent)))
             return v;
-        return store_named_file(s, v, is_tag_list);
+        return !*v->text || stored_files_is_value(v->text) || is_also_set_above(v, in_force)
+                   ? v
+                   : store_named_file(s, v, kind);
     }
     result = v->count > 0 ? conf_value_new(s->arena, v->type, v->file, v->line) : v;
     for (uint32_t i = 0; i < v->count; i++) {
@@ -146,8 +160,10 @@ static struct conf_value *store_below(struct storing *s, const struct conf_value
 struct conf_value *applied_files_store(struct conf_arena *arena, const struct conf_cluster_file *file,
                                        const struct conf_change *change, struct conf_value *request)
 {
-    struct storing s = { .arena = arena, .file = file, .change = change };
+    struct storing s = { .arena = arena, .file = file, .change = change, .stores = choose_stores ? choose_stores() : CONF_STORES_NO_FILES };
 
+    if (s.stores == CONF_STORES_NO_FILES)
+        return request;
     assert(change->file && file->running);
     request = store_below(&s, nullptr, request, file->running->_tree);
     buffer_fini(&s.key);

@@ -6,9 +6,23 @@
  *
  * Threads    main.
  */
+#include "broker/lib/base/file.h"
 #include "conf/settings/cluster_file.h"
+#include "conf/settings/schema.h"
 
 struct conf_arena;
+
+enum conf_stores {
+    CONF_STORES_NO_FILES,
+    CONF_STORES_OTHER_FILES, /* those that the node would not find at their path */
+    CONF_STORES_ALL_FILES,
+};
+
+/* `choose` is asked at each change. Without one, no file is stored. */
+void applied_files_set_choice(enum conf_stores (*choose)(void));
+
+/* Where the node reads the file that a setting's value names. */
+struct file_path conf_named_file_path(const struct conf *conf, enum conf_file kind, const char *value);
 
 /* Returns `request`, the tree of `change->file`, with the values of stored files in place of their paths. A path that leads to no
  * file stays, for its reader to report. NULL: a file could not be stored, and file->error was told why. */
