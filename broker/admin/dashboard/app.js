@@ -24,6 +24,7 @@ import lookupTables from "./pages/lookup-tables.js";
 import missingData from "./pages/missing-data.js";
 import nodes from "./pages/nodes.js";
 import overview from "./pages/overview.js";
+import parts from "./pages/parts.js";
 import publish from "./pages/publish.js";
 import refusals from "./pages/refusals.js";
 import retained from "./pages/retained.js";
@@ -40,7 +41,7 @@ import { mayLeave } from "./unsaved.js";
 const menu = {
     Monitoring: [...overview, ...alarmPages, ...nodes, ...sites, ...clients, ...explorer, ...topics, ...retained, ...delayed],
     "Access control": [...admit, ...auth, ...authorization, ...banned, ...certificates],
-    Integration: [...rules, ...integration, ...schemas, ...lookupTables, ...streams, ...files, ...exhook, ...devices],
+    Integration: [...rules, ...integration, ...schemas, ...lookupTables, ...streams, ...files, ...exhook, ...devices, ...parts],
     Management: [...settings, ...drain, ...data],
     Diagnostics: [...missingData, ...refusals, ...diagnosis, ...publish],
     System: [...system, ...auditPages, ...account],

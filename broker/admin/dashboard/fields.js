@@ -3,6 +3,7 @@
 // A control is { element, read() }. read() returns undefined for a setting that was absent and was left alone, so that the
 // server's default applies. Each element has data-name, from which form.js finds the field of an error.
 import { appliesAt, chooseAlternatives, followSelectors, hasEffect, requiredIn, startOf } from "./alternatives.js";
+import { getOr } from "./api.js";
 import { AS_DEFINED, TYPE_NAMES, columnOf, fieldOf, proposedFields, recordOf } from "./columns.js";
 import { h } from "./dom.js";
 import { itemOf, labelOf, titleOf } from "./labels.js";
@@ -90,6 +91,21 @@ function addLineNumbers(area) {
     area.previousElementSibling.append(area);
 }
 
+// Offers these words, or those that are promised, in an input that also takes others. Returns the list, which must be in the page.
+export function suggestions(input, words) {
+    const list = h("datalist", { id: `field-${++lastId}` });
+
+    input.setAttribute("list", list.id);
+    Promise.resolve(words).then((all) => list.append(...all.map((word) => h("option", { value: word }))), () => {});
+    return list;
+}
+
+export const KEY_EXPRESSIONS = ["message.from", "message.topic", 'json_value(message.payload, "serial")'];
+const SUGGESTED = {
+    bundle_name: async () => (await getOr([], "/certs/global/list")).map(({ name }) => name),
+    key_expression: () => KEY_EXPRESSIONS,
+};
+
 function textControl(name, schema, value) {
     const before = String(value ?? "");
     const isNumber = ["integer", "number"].includes(schema["x-kind"]);
@@ -100,6 +116,7 @@ function textControl(name, schema, value) {
     const element = labelled(name, schema, input);
 
     if (NUMBERED_FIELDS.includes(name)) addLineNumbers(input);
+    if (Object.hasOwn(SUGGESTED, name)) element.append(suggestions(input, SUGGESTED[name]()));
     return { element, read() {
         if (input.value === shown) return value;
         if (input.value === "") return emptied(schema, value);
@@ -209,13 +226,13 @@ function itemRows(title, value, makeItem) {
 }
 
 function listControl(name, schema, value) {
-    const rows = itemRows(titleOf(name, schema), value, (item) => sectionControl(schema.items, item ?? {}));
+    const rows = itemRows(titleOf(name, schema), value, (item) => sectionControl(schema.items, item ?? {}, schema.items["x-first"]));
 
     return { element: group(name, schema, rows.element), read: rows.read };
 }
 
 // Entries by name: makeValue(value) returns the control of one.
-function namedRows(title, value, makeValue, suggestions = [], keyTitle = "Key") {
+function namedRows(title, value, makeValue, keys = [], keyTitle = "Key") {
     const listId = `field-${++lastId}`;
     const list = rowList(title, Object.entries(value ?? {}), ([key, item] = [""]) => {
         const input = h("input", { value: key, list: listId, autocomplete: "off" });
@@ -224,7 +241,7 @@ function namedRows(title, value, makeValue, suggestions = [], keyTitle = "Key") 
         return { element: h(inner.element.matches(".free-form") ? "div.entry" : "div.settings", { "data-name": key }, labelled("", { title: keyTitle }, input), inner.element), read: () => [input.value.trim(), inner.read() ?? ""] };
     });
 
-    list.element.append(h("datalist", { id: listId }, suggestions.map((word) => h("option", { value: word }))));
+    list.element.append(h("datalist", { id: listId }, keys.map((word) => h("option", { value: word }))));
     return { element: list.element, read() {
         const entries = list.read().filter(([key]) => key);
 

@@ -10,7 +10,7 @@ export const PAGES = {
     streams: "process/streams.html", queues: "process/streams.html", files: "connect/file-transfer.html", exhook: "reference/exhook.html", devices: "connect/devices.html",
     listeners: "deploy/configuration.html", settings: "deploy/configuration.html", rewrite: "connect/mqtt.html", drain: "deploy/clustering.html", export: "operate/backup.html",
     "missing-data": "operate/missing-data.html", refusals: "operate/cannot-connect.html", sso: "secure/sign-on.html", "second-factor": "secure/sign-on.html",
-    tables: "process/lookup-tables.html", import: "deploy/from-emqx.html",
+    parts: "connect/trace-a-part.html", tables: "process/lookup-tables.html", import: "deploy/from-emqx.html",
 };
 
 export const placeOfPage = (path) => PAGES[path] ?? "operate/dashboard.html";

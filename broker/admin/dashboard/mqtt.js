@@ -20,7 +20,7 @@ function packet(first, body) {
     return Uint8Array.from([first, ...length, ...body]);
 }
 
-// on: { open, message(topic, payload, qos, retain), close(reason) }
+// on: { open, message(topic, payload, qos, retain), close(reason), refused(reason), acknowledged() }
 export class MqttClient {
     constructor(url, { clientid, username, password }, on) {
         this.on = on;
@@ -104,6 +104,7 @@ export class MqttClient {
             this.on.open();
             break;
         case 3: this.delivered(first, body); break;
+        case 4: case 7: this.on.acknowledged(); break;    // PUBACK, PUBCOMP
         case 5: this.send(0x62, id()); break;    // PUBREC: PUBREL
         case 6:
             this.released.delete(body[0] << 8 | body[1]);

@@ -74,7 +74,7 @@ run(async () => {
   await look('tags', 'New tags: 2.')
 
   await page.getByRole('link', { name: 'Edit device' }).click()
-  await setting('topic').fill('line/press')
+  await setting('topic').first().fill('line/press')
   await look('edit', 'Tag address')
   await page.getByRole('button', { name: 'Remove' }).last().click()
   await setting('name').fill('kept')

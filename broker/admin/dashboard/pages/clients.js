@@ -1,5 +1,5 @@
 // clients.js - find a client, see its session, and trace, disconnect, kick or ban it.
-import { api, get, has, session, severalNodes } from "../api.js";
+import { api, get, has, mayChange, session, severalNodes } from "../api.js";
 import { button, card, choice, createLink, crumbs, destroyButton, duration, facts, field, h, number, payloadText, pill, problem, submit, table, values, when } from "../dom.js";
 
 export const link = (clientid) => h("a", { href: `#/clients/${encodeURIComponent(clientid)}` }, clientid || "(empty)");
@@ -151,8 +151,17 @@ async function tlsCard(path) {
 }
 
 const traceLink = (clientid) => has("POST /trace") && createLink(`traces?${new URLSearchParams({ clientid })}`, "Trace");
-const banButton = (place, clientid) => has("POST /banned")
-    && destroyButton(place, "Ban", `Ban the client ID "${clientid}"?`, "POST", "/banned", { body: { as: "clientid", who: clientid, by: session.user }, next: "banned" });
+const BAN_SECONDS = { "for 10 minutes": 600, "for 1 hour": 3600, "for 1 day": 86400, "for 1 week": 604800, forever: Infinity };
+
+// The request is made when the button is pressed, so the ban counts from then.
+function banButton(place, clientid) {
+    const length = choice("length", Object.keys(BAN_SECONDS), "forever");
+    const until = () => length.value === "forever" ? "infinity" : Math.round(Date.now() / 1000) + BAN_SECONDS[length.value];
+    const body = { toJSON: () => ({ as: "clientid", who: clientid, by: session.user, until: until() }) };
+
+    length.ariaLabel = "Length of the ban";
+    return mayChange() && has("POST /banned") && h("span", {}, destroyButton(place, "Ban", `Ban the client ID "${clientid}"?`, "POST", "/banned", { body, next: "banned" }), " ", length);
+}
 
 // A client without a session is gone once it disconnects, and may still have to be banned or traced.
 function goneClient(place, clientid) {

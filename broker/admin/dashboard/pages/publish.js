@@ -19,6 +19,7 @@ const qos = () => choice("qos", ["0", "1", "2"]);
 async function show(place) {
     let client;
     const state = h("span", {}, pill("not connected"));
+    const published = h("span", { role: "status" });
     const log = h("ul.log", { "aria-live": "polite", "aria-label": "Received messages", tabindex: 0 });
     const entry = (...what) => {
         log.prepend(h("li", {}, h("small", {}, new Date().toLocaleTimeString(), " "), ...what));
@@ -38,7 +39,7 @@ async function show(place) {
     const publishing = h("form", {},
         h("div.bar", {}, field("Topic", h("input", { name: "topic", value: "hello/world", required: true })), field("QoS", qos()),
             h("label.check", {}, h("input", { type: "checkbox", name: "retain" }), "Retain")),
-        field("Payload", h("textarea", { name: "payload", rows: 4 }, "it runs")), h("p", {}, h("button.main", {}, "Publish")));
+        field("Payload", h("textarea", { name: "payload", rows: 4 }, "it runs")), h("p", {}, h("button.main", {}, "Publish"), " ", published));
 
     connecting.addEventListener("submit", act(place, () => {
         const { url, ...who } = values(connecting);
@@ -47,6 +48,7 @@ async function show(place) {
         client = new MqttClient(url, who, {
             open: () => state.replaceChildren(pill("connected", "good")),
             close: (reason) => { state.replaceChildren(pill("not connected", "bad")); entry(reason); },
+            acknowledged: () => { published.textContent = `The broker acknowledged it at ${new Date().toLocaleTimeString()}. MQTT 3.1.1 does so also for a topic that is denied.`; },
             refused: (reason) => entry(reason),
             message: (topic, payload, q, retain) => entry(h("span.topic", {}, topic), ` QoS ${q}${retain ? ", retained" : ""}`, h("div.mono", {}, payload)),
         });
@@ -60,6 +62,7 @@ async function show(place) {
         const form = values(publishing);
 
         connected().publish(form.topic, form.payload ?? "", Number(form.qos), form.retain === "on");
+        published.textContent = `Sent at ${new Date().toLocaleTimeString()}. ${form.qos === "0" ? "QoS 0 has no acknowledgement." : "Waiting for the acknowledgement."}`;
     }));
     place.append(h("section.card", {}, connecting), h("div.columns", {},
         h("section.card", {}, h("h2", {}, "Publish"), publishing),

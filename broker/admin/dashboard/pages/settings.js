@@ -11,7 +11,7 @@ import { stateWithReason, withVerdicts } from "../verdicts.js";
 
 const LISTENER_TYPES = [["tcp", "TCP"], ["ssl", "TLS"], ["ws", "WebSocket"], ["wss", "WebSocket over TLS"]];
 const LISTENER_FIRST = ["name", "bind", "max_connections", "enable_authn", "websocket.mqtt_path",
-    ...["certfile", "keyfile", "cacertfile", "verify", "fail_if_no_peer_cert"].map((name) => `ssl_options.${name}`)];
+    ...["managed_certs", "certfile", "keyfile", "cacertfile", "verify", "fail_if_no_peer_cert"].map((name) => `ssl_options.${name}`)];
 const SECTION_FIRST = { mqtt: ["max_packet_size", "max_clientid_len", "max_topic_levels", "max_inflight", "max_mqueue_len", "session_expiry_interval",
     "strict_mode", "peer_cert_as_username"] };
 const LISTENER_STATUS = ["id", "type", "name", "number", "status", "node_status"];

@@ -13,7 +13,7 @@ const shortened = (text) => (text.length > 200 ? `${text.slice(0, 200)}…` : te
 const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
 
 // The record of a part has its own time.
-const timeOf = (m) => m.made_at ?? m.stored_at;
+export const timeOf = (m) => m.made_at ?? m.stored_at;
 const areParts = (messages) => messages.some((m) => m.made_at);
 
 export const messageTable = (rows, nothing, ...moreColumns) => table([
@@ -43,10 +43,10 @@ function* leaves(value, name, depth = 0) {
 }
 
 // A map from names such as payload.torque to a value or a list. A list of objects gives one list for each of their members.
-function fieldsOf(m) {
+function fieldsOf(payload) {
     const fields = new Map();
 
-    for (const [name, value] of leaves(payloadValue(m), "payload")) {
+    for (const [name, value] of leaves(payload, "payload")) {
         if (!Array.isArray(value)) fields.set(name, value);
         else value.forEach((item, i) => {
             for (const [itemName, member] of leaves(item, name)) fields.set(itemName, fields.get(itemName) ?? []).get(itemName)[i] = member;
@@ -66,7 +66,7 @@ function csvCell(value) {
 }
 
 // A message with lists has one row for each position in them.
-function csvFile(messages) {
+export function csvFile(messages) {
     const names = [...new Set(messages.flatMap((m) => [...m.fields.keys()]))];
     const lines = [];
     let bytes = 0;
@@ -94,30 +94,34 @@ function requireCsvSize(bytes) {
 
 // ---- the plot ----
 
-const isCurve = (value) => Array.isArray(value) && value.some(Number.isFinite);
+// Some devices send their numbers as text.
+const numberIn = (value) => typeof value === "string" && /^\s*[-+]?\d+(\.\d+)?(e[-+]?\d+)?\s*$/i.test(value) ? Number(value) : value;
+const isNumber = (value) => Number.isFinite(numberIn(value));
+
+export const isCurve = (value) => Array.isArray(value) && value.some(isNumber);
 
 // Lists come first.
 function plottableNames(messages) {
     const namesWhere = (test) => messages.flatMap((m) => [...m.fields].filter(([, value]) => test(value)).map(([name]) => name));
 
-    return [...new Set([...namesWhere(isCurve), ...namesWhere(Number.isFinite)])].slice(0, COLUMNS_MAX);
+    return [...new Set([...namesWhere(isCurve), ...namesWhere(Number.isFinite), ...namesWhere(isNumber)])].slice(0, COLUMNS_MAX);
 }
 
 // Measured values keep all their digits.
 const MEASURED = { fromZero: false, format: String };
 
-function curvePlot(m, name) {
+export function curvePlot(m, name) {
     const list = m.fields.get(name);
     const reasons = m.fields.get("payload.incomplete");
     const title = [m.topic, m.key && `key ${m.key}`, when(timeOf(m)), Array.isArray(reasons) && `incomplete: ${reasons.join(", ")}`];
     const plot = chart(title.filter(Boolean).join(", "), [name], "", { ...MEASURED, byPosition: true });
 
-    plot.show(Array.from(list, (value, i) => [i + 1, value]), Math.max(list.length - 1, 1));
+    plot.show(Array.from(list, (value, i) => [i + 1, numberIn(value)]), Math.max(list.length - 1, 1));
     return plot;
 }
 
 function timePlot(messages, name) {
-    const points = messages.filter((m) => m.fields.has(name)).map((m) => [m.made_at ? Date.parse(m.made_at) : m.ts / 1000, m.fields.get(name)]).sort(([a], [b]) => a - b);
+    const points = messages.filter((m) => m.fields.has(name)).map((m) => [m.made_at ? Date.parse(m.made_at) : m.ts / 1000, numberIn(m.fields.get(name))]).sort(([a], [b]) => a - b);
     const plot = chart(areParts(messages) ? "By the time of the part" : "By the time of storing", [name], "", MEASURED);
 
     plot.show(points, Math.max(points.at(-1)[0] - points[0][0], 1));
@@ -127,18 +131,18 @@ function timePlot(messages, name) {
 // ---- the card ----
 
 // read(isEnough) adds pages to `messages` until isEnough(count, bytes) holds for the added ones, or the user leaves.
-function messageReader(path, query) {
+export function messageReader(path, query) {
     const hash = location.hash;
     const filter = { limit: PAGE_MESSAGES, whole_payloads: true };
     const reader = { messages: [], hasMore: true };
 
-    for (const name of ["topic", "key"].filter((n) => query[n])) filter[name] = query[name];
+    for (const name of ["topic", "key"].filter((n) => query[n])) filter[name] = name === "key" ? query.key.trim() : query[name];
     for (const name of ["start", "end"].filter((n) => query[n])) filter[name] = new Date(query[name]).toJSON() ?? query[name];
     reader.read = async (isEnough) => {
         for (let count = 0, bytes = 0; reader.hasMore && location.hash === hash && !isEnough(count, bytes);) {
             const { data, meta } = await get(`${path}/messages`, filter);
 
-            reader.messages.push(...data.map((m) => ({ ...m, fields: fieldsOf(m) })));
+            reader.messages.push(...data.map((m) => [m, payloadValue(m)]).map(([m, value]) => ({ ...m, value, fields: fieldsOf(value) })));
             reader.hasMore = meta.hasnext;
             reader.oldestAt = meta.oldest_at;
             filter.cursor = meta.cursor;
@@ -156,6 +160,8 @@ async function downloadCsv(path, name, query) {
     if (!reader.hasMore) saveBlob(csvFile(reader.messages), `${name}.csv`);
 }
 
+const lastPlotted = new Map();    // by stream, so that a new search keeps the plot
+
 export function messagesCard(path, name, query) {
     const input = (label, key, more) => field(label, h("input", { name: key, value: query[key], ...more }));
     const verb = name === "_parts" ? "Made" : "Stored";
@@ -164,19 +170,19 @@ export function messagesCard(path, name, query) {
     const place = card("Messages", searchForm(`streams/${encodeURIComponent(name)}`,
         input("Topic or filter", "topic"), input("Key", "key"), input(`${verb} from`, "start", time), input(`${verb} before`, "end", time)), results);
     const reader = messageReader(path, query);
-    let plotted;
+    let plotted = lastPlotted.get(name);
 
     // The newest curve is the default, because a rule sends a result again when it turns out to be incomplete.
     function draw(chosen) {
         const { messages, hasMore } = reader;
         const names = plottableNames(messages);
 
-        plotted ??= names[0];
+        if (!names.includes(plotted)) [plotted] = names;
         const curves = new Set(messages.filter((m) => isCurve(m.fields.get(plotted))));
         const select = choice("plot", names, plotted);
         const plotButton = (m) => (curves.has(m) ? h("button", { type: "button", onclick() { draw(m); place.scrollIntoView(); } }, "Plot") : "");
 
-        select.addEventListener("change", () => { plotted = select.value; draw(chosen); results.querySelector("select").focus(); });
+        select.addEventListener("change", () => { lastPlotted.set(name, plotted = select.value); draw(chosen); results.querySelector("select").focus(); });
         results.replaceChildren(h("div", {},
             messages.length > 0 && h("div.bar", {}, plotted && field("Plot", select),
                 h("button", { type: "button", onclick: act(place, () => downloadCsv(path, name, query)) }, "Download CSV")),
@@ -190,6 +196,6 @@ export function messagesCard(path, name, query) {
         draw();
     }
 
-    readMore().catch((error) => results.replaceChildren(problem(error)));
+    readMore().then(() => Object.keys(query).length > 0 && place.scrollIntoView()).catch((error) => results.replaceChildren(problem(error)));
     return place;
 }

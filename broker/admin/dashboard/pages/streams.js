@@ -2,7 +2,7 @@
 import { api, get } from "../api.js";
 import { conflictGuard } from "../changes.js";
 import { button, card, choice, crumbs, destroyButton, duration, facts, field, h, isConfirmed, number, pill, poll, submit, table, update, when } from "../dom.js";
-import { amountInput } from "../fields.js";
+import { KEY_EXPRESSIONS, amountInput, suggestions } from "../fields.js";
 import { messagesCard, messageTable } from "./stream-messages.js";
 
 const kinds = {
@@ -92,14 +92,18 @@ async function one(place, kind, name, query) {
     return undefined;
 }
 
+// The server has no short form for a field of the payload.
+const keyExpression = (typed = "message.from") => typed.trim().replace(/^payload\.([\w.]+)$/, 'json_value(message.payload, "$1")');
+
 function createForm(place, kind) {
     const retention = amountInput("duration", "retention", "", "default");
+    const key = h("input", { name: "key", placeholder: "message.from", size: 34, title: "message.from, message.topic, or a field of a JSON payload, such as payload.serial" });
     const form = h("form.bar", {}, field("Name", h("input", { name: "name", required: true })), field("Topic filter", h("input", { name: "filter", required: true, placeholder: "plant/#" })),
-        field("Type", choice("type", ["regular", "last value"])), field("Key", h("input", { name: "key", value: "message.from" })),
+        field("Type", choice("type", ["regular", "last value"])), field("Key", key), suggestions(key, KEY_EXPRESSIONS),
         field("Retention", retention.input), retention.select, h("button.main", {}, "Create"));
 
     submit(place, form, (v) => api("POST", `/${kind}s`, {
-        name: v.name, topic_filter: v.filter, is_lastvalue: v.type !== "regular", key_expression: kind === "queue" && v.type === "regular" ? undefined : v.key, data_retention_period: retention.read() || undefined,
+        name: v.name, topic_filter: v.filter, is_lastvalue: v.type !== "regular", key_expression: kind === "queue" && v.type === "regular" ? undefined : keyExpression(v.key), data_retention_period: retention.read() || undefined,
     }));
     return form;
 }
