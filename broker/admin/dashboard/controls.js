@@ -1,6 +1,6 @@
 // controls.js - the server's messages name commands and options of `ctl`. The dashboard names its own control for each.
 
-// A command that has no control stays as it is.
+// A command that has no control stays as it is. The remedy of an alarm has no backticks.
 const CONTROLS = [
     [/use `ctl actions retry [^`]*`, or `ctl actions delete-dead-letters [^`]*`/, "retry or purge them on its page"],
     [/see `ctl actions orphans`/, "see Orphaned queues on the page Connectors"],
@@ -22,9 +22,10 @@ const CONTROLS = [
     [/use --tables-only, or --leave-out /, 'tick "Tables only", or fill in "Leave out" with '],
     [/use --tables-only \(REST: [^)]*\)/, 'tick "Tables only"'],
     [/use --leave-out /, 'fill in "Leave out" with '],
-    [/`ctl refusals`/, "the page Refusals and drops"],
-    [/`ctl listeners`/, "the page Listeners"],
-    [/`ctl cluster status`/, "the page Nodes"],
+    [/run `?ctl alarms deactivate \w+`?/, "press Deactivate on the page Alarms"],
+    [/`?ctl refusals`?/, "the page Refusals and drops"],
+    [/`?ctl listeners`?/, "the page Listeners"],
+    [/`?ctl cluster status`?/, "the page Nodes"],
     [/`ctl sites show`/, "the site's page"],
     [/`ctl conf show`/, "Settings, All settings as HOCON,"],
     [/`ctl drain` there/, "the page Node drain"],

@@ -25,6 +25,6 @@ export async function withVerdicts(kind, items, nameOf = (item) => item.name) {
 
 export const colourOf = (verdict) => COLOURS[verdict.health];
 export const isTroubled = (verdict) => ["bad", "warning"].includes(verdict.health);
-export const reasonOf = ({ node, reason }) => [node && `on ${node}`, reason && inControlWords(reason)].filter(Boolean).join(": ") || undefined;
+export const reasonOf = ({ node, reason, cause }) => [node && cause !== "dead_letters" && `on ${node}`, reason && inControlWords(reason)].filter(Boolean).join(": ") || undefined;
 export const statePill = (verdict) => pill(verdict.state, colourOf(verdict));
 export const stateWithReason = (verdict) => [statePill(verdict), reasonOf(verdict) && h("div.details", {}, reasonOf(verdict))];

@@ -1,14 +1,16 @@
 // devices.js - the PLCs and instruments that this broker reads: their states and tags, a browser of their addresses, and the import.
 import { api, get, mayChange } from "../api.js";
+import { inControlWords } from "../controls.js";
 import { act, button, card, choice, createLink, crumbs, facts, field, goTo, h, number, pill, poll, problem, table, update, values, when } from "../dom.js";
 import { labelOf } from "../labels.js";
 import { loadLocks, lockNotice, lockWithin } from "../locks.js";
+import { reasonOf, statePill, stateWithReason, withVerdicts } from "../verdicts.js";
 import { mergeDevice, putTags, showEditDevice, showNewDevice } from "./new-device.js";
 
 const EVERY_MS = 1000;
 const SHOWN_TAGS = 200;
 const LIVE_NODES = 50;
-const KINDS = { online: "good", connecting: "warn", offline: "bad", unknown: "warn", good: "good", uncertain: "warn", bad: "bad" };
+const KINDS = { good: "good", uncertain: "warn", bad: "bad" };
 const RESERVED = ["state", "alarm", "cmd", "cmd_resp", "data"];
 const FACT_TITLES = { certificate_end_client: "Client certificate expires", certificate_end_server: "Server certificate expires", clock_offset_ms: "Clock offset (ms)" };
 const COLUMNS = ["address", "type", "unit", "description", "sub_device"];
@@ -30,7 +32,7 @@ function save(text, filename) {
 function deviceTable(devices) {
     return card("Devices", table([
         ["Device", (d) => h("a", { href: `#${pathOf(d.name)}` }, d.name)],
-        ["State", (d) => [judged(d.state, d.reason), d.problem && d.driver && [" ", pill("wrong setting", "warn")]]],
+        ["State", (d) => stateWithReason(d.verdict)],
         ...devices.some((d) => d.node) ? [["Node", (d) => d.node]] : [],
         ["Driver", (d) => d.driver],
         ["Endpoint", (d) => d.endpoint],
@@ -54,7 +56,7 @@ function importResult(result) {
         result.tags > 0 && h("button", { type: "button", onclick: () => save(result.csv, "tags.csv") }, "Download tags.csv"),
         result.problems.length > 0 && table([
             ["File", (p) => p.file], ["Row", (p) => p.row, "number"], ["Tag", (p) => p.name || undefined],
-            ["Outcome", (p) => p.left_out ? pill("left out", "bad") : pill("warning", "warn")], ["Reason", (p) => p.reason],
+            ["Outcome", (p) => p.left_out ? pill("left out", "bad") : pill("warning", "warn")], ["Reason", (p) => inControlWords(p.reason)],
         ], result.problems.slice(0, 1000)),
     ];
 }
@@ -228,7 +230,7 @@ function factsCard(place, device) {
     const trust = () => api("POST", `${pathOf(device.name)}/trust`, { fingerprint });
 
     return card("", facts([
-        ["State", judged(device.state, device.reason)], ["Since", device.since_ms ? when(device.since_ms) : null], ["Cause", device.detail || null],
+        ["State", [statePill(device.verdict), " ", reasonOf(device.verdict)]], ["Since", device.since_ms ? when(device.since_ms) : null], ["Cause", device.detail ? inControlWords(device.detail) : null],
         ["Wrong setting", device.problem ?? null],
         ["Node", device.node ?? null], ["Driver", device.driver], ["Endpoint", device.endpoint], ["Topic", device.topic],
         ["Gaps", number(device.gaps)], ["Missed periods", number(device.missed_periods)], ["Refused messages", number(device.refused)],
@@ -267,7 +269,7 @@ async function showDevice(place, name) {
     place.append(crumbs("devices", "Devices", name), deviceButtons(place, name), head, card("Tags", h("div.bar", {}, field("Search", search)), tags));
     if (mayChange() && !lockWithin(`devices.${name}`)) place.append(uploadCard(name));
     return poll(place, EVERY_MS, async () => {
-        const device = await get(pathOf(name));
+        const [device] = await withVerdicts("device", Promise.all([get(pathOf(name))]));
 
         update(head, factsCard(place, device));
         update(tags, tagTable(device.tags, search.value));
@@ -285,7 +287,7 @@ function show(place, [name, part]) {
     if (part === "edit") return showEditDevice(place, name);
     if (name) return showDevice(place, name);
     place.append(h("div.bar", {}, createLink("devices/", "Add device")), list, mayChange() ? importCard() : "");
-    return poll(place, 2 * EVERY_MS, async () => update(list, deviceTable(await get("/devices"))));
+    return poll(place, 2 * EVERY_MS, async () => update(list, deviceTable(await withVerdicts("device", get("/devices")))));
 }
 
 export default [{ path: "devices", title: "Devices", needs: "GET /devices", show }];

@@ -87,7 +87,7 @@ async function showStations(place, period) {
     const withQuality = (word, kind) => ([, all]) => marked(all.filter((m) => m.record.quality === word).length, kind);
     const missed = ([, all]) => marked(all.reduce((sum, m) => sum + (Number(m.record.missed) || 0), 0), "bad", all.some((m) => m.record.gap));
 
-    place.append(card(`Stations in the last ${period}`, hasMore && h("p.doubt", {}, `Only the oldest ${number(records.length)} records of this period were read. Choose a shorter one.`), table([
+    place.append(card("Stations", hasMore && h("p.doubt", {}, `Only the oldest ${number(records.length)} records of this period were read. Choose a shorter one.`), table([
         ["Station", ([topic]) => topic], ["Parts", ([, all]) => number(all.length), "number"], ["Uncertain", withQuality("uncertain", "warn"), "number"],
         ["Bad", withQuality("bad", "bad"), "number"], ["Missed", missed, "number"],
         ["Last parts", ([, all]) => all.slice(-LAST_SHOWN).reverse().map((m) => h("div", {}, partLink(m), " ", h("small", {}, when(timeOf(m))), " ", m.record.quality !== "good" && quality(m.record.quality)))],

@@ -1,5 +1,5 @@
 // streams.js - streams with their replays, and message queues with their dead letters.
-import { api, get } from "../api.js";
+import { api, get, has } from "../api.js";
 import { conflictGuard } from "../changes.js";
 import { button, card, choice, crumbs, destroyButton, duration, facts, field, h, isConfirmed, number, pill, poll, submit, table, update, when } from "../dom.js";
 import { KEY_EXPRESSIONS, amountInput, suggestions } from "../fields.js";
@@ -86,7 +86,7 @@ async function one(place, kind, name, query) {
 
     place.append(crumbs(k.page, k.title, name), card("", figures, retentionForm(place, path, c), isBuiltIn ? "" : destroyButton(place, "Delete", `Delete ${name}?`, "DELETE", path, { next: k.page })));
     if (kind === "queue") return deadLetters(place, path, m.dead_letters);
-    await replays(place, name);
+    if (has("GET /stream_replays")) await replays(place, name);
     poll(place, 3000, async () => update(figures, factsOf(await get(`${path}/metrics`))));
     place.append(messagesCard(path, name, query));
     return undefined;
