@@ -191,7 +191,7 @@ static void report_wrong_value(struct key_reader *r, const struct conf_row *k, c
 static void read_scalar(struct key_reader *r, const struct conf_row *k, const struct conf_value *object,
                         const char *text, void *field)
 {
-    int32_t position;
+    int32_t position = 0;
 
     if (is_text(k) && !k->type.one_of)
         read_text(r, k, object, text, field);

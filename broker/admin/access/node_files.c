@@ -10,7 +10,7 @@ static enum conf_file file_at(const struct conf_place *at, const char *key)
     const char            *dot = strrchr(key, '.');
     const struct conf_row *row = at->row ? at->row : conf_row_named(view_of(dot ? dot + 1 : key));
 
-    return row && at->secrecy != CONF_SECRET_HEADER ? row->type.file : CONF_NO_FILE;
+    return row ? row->type.file : CONF_NO_FILE;
 }
 
 static bool names_file(enum conf_file file, const char *text)

@@ -197,7 +197,8 @@ static void test_a_request_is_guarded_by_rows(UNUSED void **state)
 {
     assert_string_equal(refused_field("/authorization/sources/:type", "path", "/x"), "guarded");
     assert_string_equal(refused_field("/actions", "parameters.path", "/x"), "free");
-    assert_string_equal(refused_field("/actions", "parameters.headers.keyfile", "/x"), "free");
+    assert_string_equal(refused_field("/actions", "parameters.headers.x-log-file", "/x"), "free");
+    assert_string_equal(refused_field("/rule_engine", "lookup_tables.headers.file", "/x"), "guarded");
     assert_string_equal(refused_field("/actions", "parameters.headers.a", "file:///x"), "guarded");
     assert_string_equal(refused_field("/connectors", "ssl.keyfile", "-----BEGIN PRIVATE KEY-----"), "free");
     assert_string_equal(refused_field("/connectors", "filepath", "-----BEGIN /../x"), "guarded");
