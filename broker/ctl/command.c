@@ -441,6 +441,7 @@ static const struct ctl_command commands[] = {
     { "devices list",       "[<device>]",  "List the devices, or one with its tags", 0, 1, ctl_devices_list },
     { "devices browse",     "<device> [<address>]", "Print the variables of a device as the CSV of tags_file", 1, 2, ctl_devices_browse },
     { "devices read",       "<device> [<tag>|<address>]... [--type <type>] [--table <table>]", "Read from a device now; without a tag, show the last readings", 1, 28, ctl_devices_read },
+    { "devices write",      "<device> <tag>=<value>...", "Write tags in this order, as the writer ctl:local; a value is JSON or text", 2, 28, ctl_devices_write },
     { "devices trust",      "<device> [<fingerprint>]", "Pin the certificate that a device has offered", 1, 2, ctl_devices_trust },
     { "devices import",     CTL_IMPORT_PARAMS, "Convert tag lists of TIA Portal, Kepware or Neuron to the CSV of tags_file", 1, 28, ctl_devices_import },
     { "federation",         "",            "List federation sites and links, with state and backlog", 0, 0, ctl_federation },

@@ -129,6 +129,42 @@ void ctl_devices_read(const struct ctl_request *r, struct ctl_reply *reply)
     buffer_fini(&more);
 }
 
+/* TAG=VALUE; a value that is not JSON is a text. nullptr: it has another form. */
+static json_t *parse_write(const char *word)
+{
+    const char *equals = strchr(word, '=');
+    json_t     *value;
+
+    if (!equals)
+        return nullptr;
+    value = json_text_read(view_of(equals + 1), JSON_DECODE_ANY | JSON_TEXT_KEEP_NUMBERS, nullptr);
+    return json_pack("{s:s%, s:o}", "tag", word, (size_t)(equals - word), "value", value ? value : json_string(equals + 1));
+}
+
+void ctl_devices_write(const struct ctl_request *r, struct ctl_reply *reply)
+{
+    static const char *const keys[] = { "result", "written", "tag", "value", "reason", "id", nullptr };
+    json_t                  *writes = json_array(), *answer = nullptr;
+
+    for (size_t i = 1; i < r->arg_count; i++)
+        (void)json_array_append_new(writes, parse_write(r->args[i]));
+    if (json_array_size(writes) != r->arg_count - 1)
+        ctl_fail(reply, "Give each value as TAG=VALUE. Nothing was written.");
+    else
+        answer = ask_device(r, reply, "POST", json_pack("{s:O}", "writes", writes), "/commands");
+    if (answer && r->json) {
+        ctl_print_json(reply, json_incref(answer));
+    } else if (answer) {
+        buffer_printf(&reply->text, "Command(%s", r->args[0]);
+        print_fields(&reply->text, answer, keys);
+        buffer_printf(&reply->text, ")\n");
+    }
+    if (answer && strcmp(json_text_at(answer, "result"), "ok") != 0)
+        reply->exit_code = 1;
+    json_decref(answer);
+    json_decref(writes);
+}
+
 void ctl_devices_trust(const struct ctl_request *r, struct ctl_reply *reply)
 {
     static const char *const keys[] = { "subject", "fingerprint", NULL };

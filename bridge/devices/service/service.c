@@ -16,6 +16,7 @@
 #include "bridge/devices/service/records.h"
 #include "bridge/devices/service/summary.h"
 #include "bridge/devices/thingspro/thingspro.h"
+#include "bridge/devices/service/triggers.h"
 #include "broker/core/broker.h"
 #include "broker/core/limits/burst_room.h"
 #include "broker/core/receipts/hold.h"
@@ -106,7 +107,7 @@ bool live_device_find_tag(struct live_device *d, struct view name, uint32_t *ind
 
 /* ---- the models' output ---- */
 
-bool service_publish(const struct device_message *m, struct view props)
+static bool publish_message(const struct device_message *m, struct view props)
 {
     struct worker         *w = service_worker();
     struct publish_request r = { .parts = { .topic = m->topic,
@@ -124,6 +125,22 @@ bool service_publish(const struct device_message *m, struct view props)
     life.has_unstored |= r.is_unstored;
     arena_reset(&w->arena);
     return is_accepted;
+}
+
+/* An answer has parts that a client has chosen, so it does not pass here. */
+static bool publish_as_trigger(const struct device_message *m)
+{
+    bool is_accepted;
+
+    triggers_begin_message(m);
+    is_accepted = publish_message(m, VIEW_NONE);
+    triggers_end_message();
+    return is_accepted;
+}
+
+bool service_publish(const struct device_message *m, struct view props)
+{
+    return m->is_part ? publish_as_trigger(m) : publish_message(m, props);
 }
 
 void service_note_loss(uint32_t id)
@@ -182,7 +199,7 @@ static bool publish(UNUSED void *arg, const struct device_message *m)
 {
     bool           may_wait = m->is_reading && sync_pace_current == SYNC_NOW;
     enum sync_pace pace = sync_pace_set(may_wait ? SYNC_DELAYED : sync_pace_current);
-    bool           is_accepted = service_publish(m, VIEW_NONE);
+    bool           is_accepted = publish_as_trigger(m);
 
     (void)sync_pace_set(pace);
     return is_accepted;
@@ -283,6 +300,7 @@ static void free_model(struct live_device *d)
 
 void service_start_reading(struct live_device *d)
 {
+    triggers_load();
     if (!candidacy_is_allowed(d->settings))
         service_set_offline(
             d, "no_node",
@@ -651,11 +669,13 @@ static void on_worker_stopped(struct worker *w)
         return;
     service.is_closing = service.is_stopped = true;
     processes_stop();
+    inbox_stop();
     ownership_stop();
     stop_timer();
     release_main();
     while (service.count > 0)
         free_device(service.devices[--service.count]);
+    triggers_stop();
     free((void *)service.devices);
     service.devices = NULL;
     json_decref(service.problems);

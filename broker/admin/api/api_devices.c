@@ -1,12 +1,18 @@
 /* api_devices.c - the devices of this broker, or of its cluster. */
 #include <ctype.h>
+#include <stdlib.h>
 
 #include "bridge/devices/service/query.h"
+#include "bridge/devices/service/writers.h"
+#include "bridge/devices/writer_name.h"
+#include "broker/admin/access/audit.h"
 #include "broker/admin/api/api.h"
 #include "broker/admin/queries/elsewhere.h"
+#include "broker/lib/base/clock.h"
 #include "broker/lib/expr/json_text.h"
+#include "broker/lib/mqtt/message_stamp.h"
 
-enum { FINGERPRINT_DIGITS = 64, DEVICE_WAIT_MS = 35000 };
+enum { FINGERPRINT_DIGITS = 64, DEVICE_WAIT_MS = 35000, COMMAND_EXPIRY_MS = 10000 };
 
 /* If the owner is silent, this node still shows the device's settings. */
 static bool is_answered_by_owner(struct call *c, enum device_query_kind kind)
@@ -105,6 +111,50 @@ void api_device_read(struct call *c)
     else
         answer_query(c, (struct device_query){ .kind = QUERY_READ, .tags = tags });
     json_decref(tags);
+}
+
+/* The body is read again, because c->body has a number beyond 64 signed bits as a string. */
+static json_t *command_of(const struct call *c)
+{
+    json_t    *command = json_text_read(c->request->body, JSON_TEXT_KEEP_NUMBERS, nullptr);
+    json_int_t now_ms = (json_int_t)clock_unix_ms();
+
+    (void)json_object_update_missing_new(command, json_pack("{s:s}", "id", message_stamp_text(message_stamp_new((uint64_t)now_ms)).text));
+    if (!json_object_get(command, "exp"))
+        (void)json_object_update_missing_new(command, json_pack("{s:I, s:I}", "iat", now_ms, "exp", now_ms + COMMAND_EXPIRY_MS));
+    return command;
+}
+
+static void send_command(struct call *c)
+{
+    json_t       *command = command_of(c), *answer = nullptr;
+    char         *json = json_text_write(command, JSON_COMPACT);
+    struct buffer writer = { 0 };
+
+    if (c->who.kind == IDENTITY_LOCAL)
+        buffer_printf(&writer, WRITER_CTL "%c", '\0');
+    else
+        buffer_printf(&writer, "%s%s%c", c->who.kind == IDENTITY_KEY ? WRITER_API_KEY : WRITER_DASHBOARD, c->who.name, '\0');
+    if (writers_submit_and_wait(&(struct writer_command){ .device = c->path[0].p, .writer = buffer_view(&writer).p,
+                                                          .peer_host = c->request->local ? "local" : c->request->peer,
+                                                          .json = view_of(json ? json : "") }, &answer)) {
+        (void)json_object_set(answer, "id", json_object_get(command, "id"));
+        reply_json(c, 200, answer);
+    } else {
+        reply_error(c, 404, "NOT_FOUND", "there is no such device, or it is not started");
+    }
+    buffer_fini(&writer);
+    json_decref(command);
+    free(json);
+}
+
+/* It is not passed to the owner like the other requests, because a relayed request lacks the kind of its caller. */
+void api_device_command(struct call *c)
+{
+    if (audit_author().from)
+        reply_error(c, 403, "FORBIDDEN", "the cloud's ctl is no writer; publish the command over a link that writers names");
+    else
+        send_command(c);
 }
 
 /* Tools show a fingerprint with colons or spaces, and in either letter case. */

@@ -5,7 +5,7 @@
 
 static void make_request(struct http_request *q, const char *method, const char *path, const json_t *body)
 {
-    char *text = body ? json_dumps(body, JSON_COMPACT) : NULL;
+    char *text = body ? json_text_write(body, JSON_COMPACT) : NULL;
 
     buffer_init(&q->_bytes);
     buffer_printf(&q->_bytes, "%s /api/v5%s HTTP/1.1\r\n\r\n%s", method, path, text ? text : "");
