@@ -1,5 +1,5 @@
 // nodes.js - the machines, what they do not have alike, and every counter of theirs.
-import { get, has } from "../api.js";
+import { get, getOr, has } from "../api.js";
 import { card, crumbs, duration, facts, field, h, number, pill, table } from "../dom.js";
 import { drainingNodes, statusPill } from "./drain.js";
 import { size } from "./federation.js";
@@ -24,7 +24,7 @@ function unfinishedUpgrade({ level, newest, waiting, obstacle }) {
 async function list(place) {
     const [nodes, settings, level, stats] = await Promise.all([get("/nodes"), has("GET /cluster/settings") && get("/cluster/settings"),
         has("GET /cluster/feature_level") && get("/cluster/feature_level"),
-        get("/stats").catch(() => [])]);    // the user may lack the scope `monitoring`
+        getOr([], "/stats")]);
     const draining = await drainingNodes();
     const freeDisk = (n) => stats.find((s) => s.node === n.node)?.["durable.disk_free_bytes"];
     const told = (n) => settings && settings.nodes.find((s) => s.node === n.node);

@@ -152,5 +152,5 @@ async function rewrite(place) {
 export default [
     { path: "listeners", title: "Listeners", needs: "GET /listeners", show: listeners },
     { path: "settings", title: "Settings", needs: "PUT /configs", show: settings },
-    { path: "rewrite", title: "Topic rewrite", needs: "GET /mqtt/topic_rewrite", show: rewrite },
+    { path: "rewrite", title: "Topic rewrite", needs: "GET /configs/{root}", show: rewrite },
 ];
