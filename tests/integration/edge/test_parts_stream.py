@@ -1,11 +1,16 @@
 """The built-in stream _parts keeps every record of a part, on the gateway and in the cloud."""
+import csv
+import io
 import json
+import re
+import subprocess
 import time
 
 import pytest
 
 from support.devices.station import ModbusStation
 from support.nodes.api import Api
+from support.nodes.broker import ROOT
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok
 from support.nodes.data_path import DataPath, rule
@@ -104,7 +109,9 @@ def test_the_stream_discards_only_without_the_alarm_and_without_a_written_retent
 
         fields = b.api.get("/stream/_parts").json
         assert (fields["discardable"], fields["data_retention_period"]) == (True, "infinity")
-        assert not b.api.put("/stream/_parts", {**fields, "data_retention_period": "3650d"}).json["discardable"]
+        assert not b.api.put("/stream/_parts", {"data_retention_period": "3650d"}).json["discardable"]
+        assert keys(b.api, key=4712) == [4712]
+        assert "key_expression: cannot be changed" in b.api.put("/stream/_parts", {"key_expression": "message.topic"}).text
         eventually(lambda: ALARM not in b.alarms())
         assert_kept_on_a_full_disk()
 
@@ -140,6 +147,7 @@ def test_only_a_drop_by_an_action_that_takes_parts_raises_the_alarm_also_after_a
         clear_alarm()
 
         reload(b, "overflow = drop_oldest", "overflow = drop_new")
+        eventually(lambda: "action_queue_full/http:mes" in b.alarms())
         make(plc, 1)
         assert not discards(b.api)
         assert "http:mes has dropped the record" in eventually(lambda: b.alarms().get(ALARM))
@@ -152,7 +160,7 @@ def test_a_record_that_no_plc_waits_for_needs_only_a_subscriber_and_reaches_it_a
         assert json.loads(hmi.message().payload)["key"] == count
 
     with ModbusStation() as plc, DataPath(SMALL + press(plc) + 'devices.press.records.part.acknowledge = ""') as b, client(b, "hmi", RECORDS) as hmi:
-        eventually(lambda: "good" in ok(b, "devices", "read", "press"))
+        eventually(lambda: re.search(r"\bcount\b.*good", ok(b, "devices", "read", "press")))
         record(1)
         record(2)
         eventually(lambda: keys(b.api) == [1, 2])
@@ -180,6 +188,19 @@ def test_in_a_cluster_the_alarm_outlives_its_node_and_every_node_finds_the_parts
         eventually(lambda: all(discards(Api(node).login()) for node in alive))
 
 
+@pytest.mark.bulk
+def test_the_dashboard_finds_a_part_and_downloads_it_with_its_own_time():
+    with ModbusStation() as plc, DataPath(SMALL + press(plc)) as b:
+        make(plc, 2)
+        seen = json.loads(subprocess.check_output(["node", ROOT / "tests/support/js/dashboard_parts_stream.js", f"http://127.0.0.1:{b.api_port()}/"],
+                                                  stdin=subprocess.DEVNULL, timeout=500))
+        [part] = b.api.get("/stream/_parts/messages", key=4711).json["data"]
+    [row] = csv.DictReader(io.StringIO(seen["csv"].removeprefix("\ufeff")))
+    assert (seen["errors"], row["made_at"], row["payload.values.serial"]) == ([], part["made_at"], "4711")
+    assert "The stream reaches back to" in seen["empty"]
+
+
+@pytest.mark.slow
 def test_an_import_adds_the_parts_of_an_export_to_those_of_the_broker(tmp_path):
     archive = str(tmp_path / "export")
     with ModbusStation() as plc:

@@ -274,6 +274,8 @@ struct collection *collection_revised(const struct collection *old, const json_t
 
     if (keep_field(all, "name", json_stringn_nocheck(old->name.p, old->name.len), why) &&
         keep_field(all, "topic_filter", json_stringn_nocheck(old->filter.p, old->filter.len), why) &&
+        (!(old->rules.flags & COLLECTION_PARTS) ||
+         keep_field(all, "key_expression", json_string(old->key_expression), why)) &&
         keep_field(all, "is_lastvalue", json_boolean(old->rules.flags & COLLECTION_LAST_VALUE), why))
         c = collection_from_json(old->kind, all, why);
     json_decref(all);
