@@ -47,6 +47,8 @@ bool fleet_is_closed(void);
 /* Shares an enrolment between the nodes of a cluster (gateway/cluster_files.h). Before the node serves, after each SIGUSR1, and once a
  * second. True: the link's settings have changed, and need a reload. */
 MUST_USE bool fleet_follow_cluster(const struct broker *b);
+/* After that: puts the bundle in force that the cluster has committed (gateway/cluster_bundle.h). */
+void fleet_follow_cluster_bundle(struct broker *b, const struct fleet_host *host);
 
 /* ---- the process of a gateway (gateway/launch.c) ---- */
 

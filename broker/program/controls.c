@@ -63,13 +63,11 @@ static void add_link_to_running_settings(struct broker *b)
 
 void controls_follow_enrolment(struct broker *b)
 {
-    struct audit_author outer;
+    struct audit_author outer = audit_set_author((struct audit_author){ .from = "cluster" });
 
-    if (!fleet_follow_cluster(b))
-        return;
-    outer = audit_set_author((struct audit_author){ .from = "cluster" });
-    if (controls_reload(b) != ST_OK)
+    if (fleet_follow_cluster(b) && controls_reload(b) != ST_OK)
         add_link_to_running_settings(b);
+    fleet_follow_cluster_bundle(b, &controls_for_fleet);
     (void)audit_set_author(outer);
 }
 

@@ -7,6 +7,7 @@
 #include "bridge/devices/service/placement.h"
 #include "bridge/devices/service/process.h"
 #include "broker/core/broker.h"
+#include "broker/core/node/health.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/little_endian.h"
 #include "broker/lib/base/log.h"
@@ -74,6 +75,12 @@ static bool has_lease(void)
 static bool is_paused(void)
 {
     return clock_boottime_ms() < self.pause_end_ms;
+}
+
+/* A node that starts has yet to take over the settings and the bundle that it has missed. */
+static bool is_candidate(void)
+{
+    return !service.is_closing && !is_paused() && !health_is_starting(NULL) && !health_bundle_is_unusable();
 }
 
 bool ownership_is_held(const struct live_device *d)
@@ -170,7 +177,7 @@ static bool is_chosen(const struct live_device *d)
 /* A driver ends with the lease. */
 static bool may_probe(void)
 {
-    return has_lease() && !service.is_closing && !is_paused();
+    return has_lease() && is_candidate();
 }
 
 static void update_candidacy(struct live_device *d, uint64_t now_ms)
@@ -211,7 +218,7 @@ static void follow_plan(struct live_device *d, uint64_t now_ms)
     const struct owner_row *owner = find_owner(d->settings->name);
     bool                    is_to_own = is_mine(owner) && is_mine(find_owner(d->candidacy.unit)) && is_chosen(d);
     bool                    follows_nodes = d->gateway || (d->process != NULL) == candidacy_is_allowed(d->settings);
-    bool may_start = self.is_certain && has_lease() && !service.is_closing && !is_paused() &&
+    bool may_start = self.is_certain && has_lease() && is_candidate() && !health_bundle_is_due() &&
                      (candidacy_is_allowed(d->settings) || now_ms >= d->role_ms + STAND_IN_MS);
 
     if (d->role == ROLE_STANDBY && is_to_own && may_start) {
@@ -273,7 +280,7 @@ static bool want_rows_of(struct tables_request *r, const struct live_device *d, 
     bool                    is_free = (!unit || is_mine(unit)) && (!device || is_mine(device));
     bool                    claims = may_claim && is_free && is_chosen(d), has_changes = false;
 
-    if (!service.is_closing && !is_paused())
+    if (is_candidate())
         has_changes = want_row(r, owner_key_of_candidate(d->candidacy.unit, self.session), candidacy_rank(d, now_ms));
     if (claims || (d->role != ROLE_STANDBY && unit))
         has_changes |= want_row(r, owner_key_of_owner(view_of(d->candidacy.unit)), self.planned_index);

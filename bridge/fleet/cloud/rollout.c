@@ -15,7 +15,6 @@
 #include "broker/lib/base/log.h"
 #include "broker/lib/expr/json_text.h"
 
-#define NOT_FOR_CLUSTERS "is a cluster, which takes no bundles or updates; change the files and programs of its nodes"
 
 enum { ROLLOUTS_MAX = 1000, START_TRIES = 5 };
 
@@ -92,13 +91,13 @@ void fleet_rollouts_advance(const struct fleet_snapshot *s)
 
 /* ---- starting ---- */
 
-static bool is_for_cluster(const struct fleet_release *release)
+static bool suits_its_site(const struct fleet_release *release, char reason[static FLEET_REASON_SIZE])
 {
     struct fleet_site site = { .progress = release->site[0] ? fleet_row_get(ROW_PROGRESS, release->site) : NULL };
-    bool              is_cluster = fleet_site_is_cluster(&site);
+    const char       *exclusion = fleet_site_exclusion(&site, release->kind);
 
     json_decref(site.progress);
-    return is_cluster;
+    return !exclusion || fleet_fail(reason, "site %s %s", release->site, exclusion);
 }
 
 static enum status check_release(const json_t *request, struct fleet_release *release,
@@ -112,8 +111,7 @@ static enum status check_release(const json_t *request, struct fleet_release *re
     conf_unref(conf);
     if (is_valid && fleet_explain_write(tables_barrier_wait(fleet_tables()), reason) != ST_OK)
         return ST_AGAIN;
-    if (is_valid && is_for_cluster(release))
-        is_valid = fleet_fail(reason, "site %s " NOT_FOR_CLUSTERS, release->site);
+    is_valid = is_valid && suits_its_site(release, reason);
     if (is_valid && !fleet_file_is_complete(release))
         is_valid = fleet_fail(reason, "its content has not been uploaded, or is not the one that was signed");
     return is_valid ? ST_OK : ST_INVALID;
@@ -362,8 +360,10 @@ static json_t *describe_site(const struct fleet_rollout *r, const struct fleet_s
 
     if (fleet_rollout_is_unproven(r, site, true, finding))
         stage = "unproven";
-    if (fleet_site_is_cluster(site))
-        reason = "the site " NOT_FOR_CLUSTERS;
+    if (fleet_site_exclusion(site, r->release.kind)) {
+        (void)snprintf(finding, sizeof(finding), "the site %s", fleet_site_exclusion(site, r->release.kind));
+        reason = finding;
+    }
     row = json_pack("{s:s, s:s, s:s, s:I, s:b, s:b}", "name", site->peer->name, "stage", stage, "reason", reason,
                     "percent", (json_int_t)(is_about_it ? fleet_number(step, "percent") : 0), "connected",
                     site->is_live, "skipped", fleet_list_has(json_object_get(r->row, "skipped"), site->peer->name));

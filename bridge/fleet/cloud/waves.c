@@ -126,14 +126,20 @@ static bool is_on_trial(const struct fleet_rollout *r, const struct fleet_site *
            fleet_list_has(json_object_get(step, "offers"), r->release.digest.text);
 }
 
-bool fleet_site_is_cluster(const struct fleet_site *site)
+const char *fleet_site_exclusion(const struct fleet_site *site, enum fleet_kind kind)
 {
-    return fleet_list_has(json_object_get(site->progress, "functions"), "cluster");
+    const json_t *functions = json_object_get(site->progress, "functions");
+
+    if (!fleet_list_has(functions, "cluster") || (kind == FLEET_BUNDLE && fleet_list_has(functions, "bundles")))
+        return NULL;
+    return kind == FLEET_BUNDLE
+               ? "is a cluster that takes no bundles; set federation.gateway.cluster_bundles = true there"
+               : "is a cluster, which takes no updates; update its nodes one after the other";
 }
 
 const char *fleet_rollout_stage(const struct fleet_rollout *r, const struct fleet_site *site)
 {
-    if (fleet_site_is_cluster(site) && !is_set(r, "reverted"))
+    if (fleet_site_exclusion(site, r->release.kind) && !is_set(r, "reverted"))
         return "unavailable";
     if (!site->progress)
         return fed_peer_report(site->peer).connects > 0 && !fed_policy(site->peer)->enrolment ? "unavailable"

@@ -32,8 +32,8 @@ bool fleet_rollout_is_running(const struct fleet_rollout *r);
 bool fleet_rollout_is_reported(const struct fleet_rollout *r, const struct fleet_site *site);
 /* Whether the release is in force at the site. */
 bool fleet_rollout_is_in_force(const struct fleet_rollout *r, const struct fleet_site *site);
-/* Such a site takes no release, so its stage is `unavailable`. */
-bool fleet_site_is_cluster(const struct fleet_site *site);
+/* Why the site takes no release of this kind, so that its stage is `unavailable`, as the rest of a sentence. NULL: it takes them. */
+const char *fleet_site_exclusion(const struct fleet_site *site, enum fleet_kind kind);
 /* The site's own state, or pending, done, superseded, unavailable or reverted. */
 const char *fleet_rollout_stage(const struct fleet_rollout *r, const struct fleet_site *site);
 /* Whether the bundle is in force at the site with a finding (gateway/findings.h) that it can have caused. Writes the first. */

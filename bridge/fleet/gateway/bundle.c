@@ -3,12 +3,14 @@
  *
  * The trial is a reload with trial.conf in the place of bundle.conf (conf/settings/features/managed.h). If a setting needs a restart, the trial
  * is one, because a bundle that has never started must not be what the next boot depends on. The commit renames the file.
+ * A cluster has its own trial (cluster_trial.h), and never restarts for a bundle.
  */
 #include <stdio.h>
 
 #include "bridge/federation/connection/dialer.h"
 #include "bridge/federation/routing/policy.h"
 #include "bridge/fleet/gateway/closure.h"
+#include "bridge/fleet/gateway/cluster_trial.h"
 #include "bridge/fleet/gateway/findings.h"
 #include "bridge/fleet/gateway/gateway.h"
 #include "bridge/fleet/gateway/guards.h"
@@ -85,8 +87,7 @@ static bool put_layer(struct fleet_installer *i, json_t *state, const struct fle
     return true;
 }
 
-/* Returns the settings that it has written; NULL: see i->reason. */
-static json_t *write_trial_file(struct fleet_installer *i, const struct fleet_situation *s)
+static bool write_trial_file(struct fleet_installer *i, const struct fleet_situation *s)
 {
     const char *own_secret = s->conf->federation.gateway.bundle_secret;
     json_t     *next = fleet_stack_begin(i->state, i->change, i->reason), *layers = json_object_get(next, "layers"),
@@ -101,13 +102,11 @@ static json_t *write_trial_file(struct fleet_installer *i, const struct fleet_si
         settings = fleet_layers_compose(layers, s->site, json_object_get(next, "variables"), i->reason);
     fleet_set_text(next, "version", fleet_layers_version(layers));
     fleet_set_text(next, "site", s->site);
-    if (settings && !fleet_stack_write(fed.broker->data_dir, CONF_TRIAL_FILE, next, settings)) {
-        (void)fleet_fail(i->reason, "the data folder cannot be written");
-        json_decref(settings);
-        settings = NULL;
-    }
+    is_put = settings && (fleet_stack_write(fed.broker->data_dir, CONF_TRIAL_FILE, next, settings) ||
+                          fleet_fail(i->reason, "the data folder cannot be written"));
+    json_decref(settings);
     json_decref(next);
-    return settings;
+    return is_put;
 }
 
 /* ---- the check ---- */
@@ -147,6 +146,9 @@ static void note_change(void *arg, const char *key, const char *before, const ch
 
     (void)before;
     i->needs_restart |= applies == AT_RESTART;
+    if (step->is_done && applies == AT_RESTART && fleet_is_cluster())
+        step->is_done = fleet_fail(
+            i->reason, "%.200s needs a restart; set it in the nodes' own files, and restart them in turn", key);
     if (step->is_done && after && last && strcmp(last, ".bind") == 0 &&
         !view_starts_with(view_of(key), VIEW("listeners.")) && !may_listen(step))
         step->is_done = fleet_has_consent(i->opens, key, "changes", key, i->reason);
@@ -245,14 +247,23 @@ static void examine_settings(void *arg)
     json_decref(overridden);
 }
 
-static bool prepare(struct fleet_installer *i, const struct fleet_situation *s)
+bool fleet_bundle_check(struct fleet_installer *i, const struct fleet_situation *s)
 {
-    json_t *settings = write_trial_file(i, s);
-    bool    is_good = settings && fleet_run_check("/proc/self/exe", CONF_TRIAL_VARIABLE, i->reason) &&
-                   on_main(examine_settings, (struct step){ i, s->desired, settings, false });
+    struct buffer file = { 0 };
+    struct view   text = fleet_read_file(fed.broker->data_dir, CONF_TRIAL_FILE, &file) ? buffer_view(&file) : VIEW("");
+    json_t       *settings = fleet_parse(view_skip(text, view_find(text, '\n')));
+    bool          is_good = (settings || fleet_fail(i->reason, "the data folder cannot be read")) &&
+                            fleet_run_check("/proc/self/exe", CONF_TRIAL_VARIABLE, i->reason) &&
+                            on_main(examine_settings, (struct step){ i, s->desired, settings, false });
 
     json_decref(settings);
+    buffer_fini(&file);
     return is_good;
+}
+
+static bool prepare(struct fleet_installer *i, const struct fleet_situation *s)
+{
+    return write_trial_file(i, s) && fleet_bundle_check(i, s);
 }
 
 /* ---- the trial ---- */
@@ -278,6 +289,9 @@ static void plan_trial(struct fleet_installer *i, const struct fleet_situation *
         (void)json_object_set(watch_list, "is_proven",
                               json_object_get(json_object_get(s->desired, "consent"), "proven"));
     (void)json_object_set_new(i->attempt, "links", fed_policies_save());
+    if (fleet_is_cluster())
+        fleet_set_text(i->attempt, "file",
+                       pki_hash_file(fleet_path_of(fed.broker->data_dir, CONF_TRIAL_FILE).text).text);
 }
 
 static void reload_with_trial(void *arg)
@@ -290,33 +304,49 @@ static void reload_with_trial(void *arg)
                     fleet_fail(step->installer->reason, "the settings cannot be loaded with it");
 }
 
-static void stop_keeping_links(void)
+void fleet_bundle_stop_keeping_links(void)
 {
     fed_policies_keep(NULL);
     fed_peers_configure(fed.broker->conf);
 }
 
-static void reload_without_trial(UNUSED void *arg)
+void fleet_bundle_roll_back(struct broker *b, const struct fleet_host *host)
 {
     conf_managed_use_trial(false);
-    (void)fleet_host()->restore(fed.broker);
-    stop_keeping_links();
+    (void)host->restore(b);
+}
+
+static void reload_without_trial(UNUSED void *arg)
+{
+    fleet_bundle_roll_back(fed.broker, fleet_host());
+    fleet_bundle_stop_keeping_links();
+}
+
+bool fleet_bundle_commit(const char *dir)
+{
+    json_t *state;
+
+    if (rename(fleet_path_of(dir, CONF_TRIAL_FILE).text, fleet_path_of(dir, CONF_BUNDLE_FILE).text) != 0)
+        return false;
+    (void)!file_sync_folder(fleet_path_of(dir, ".").text);
+    fleet_closure_end();
+    fleet_renew_copy(dir, CONF_BUNDLE_FILE);
+    conf_managed_use_trial(false);
+    state = fleet_read_first_line(dir, CONF_BUNDLE_FILE);
+    if (state)
+        fleet_stack_prune_files(dir, state);
+    json_decref(state);
+    return true;
 }
 
 static void commit(void *arg)
 {
     struct step *step = arg;
-    const char  *dir = fed.broker->data_dir;
 
-    step->is_done = rename(fleet_path_of(dir, CONF_TRIAL_FILE).text, fleet_path_of(dir, CONF_BUNDLE_FILE).text) == 0 ||
+    step->is_done = fleet_bundle_commit(fed.broker->data_dir) ||
                     fleet_fail(step->installer->reason, "the data folder cannot be written");
-    if (!step->is_done)
-        return;
-    (void)!file_sync_folder(fleet_path_of(dir, ".").text);
-    fleet_closure_end();
-    fleet_renew_copy(dir, CONF_BUNDLE_FILE);
-    conf_managed_use_trial(false);
-    stop_keeping_links();
+    if (step->is_done)
+        fleet_bundle_stop_keeping_links();
 }
 
 /* A client that has connected under the failed settings may lack a subscription, or have a wrong mountpoint. */
@@ -337,7 +367,7 @@ static void roll_back(struct fleet_installer *i, const struct conf *conf, bool m
     json_decref(watch_list);
 }
 
-static void begin_trial(struct fleet_installer *i, const struct fleet_situation *s)
+static void begin_trial_alone(struct fleet_installer *i, const struct fleet_situation *s)
 {
     if (!on_main(reload_with_trial, (struct step){ .installer = i })) {
         roll_back(i, s->conf, false);
@@ -348,19 +378,27 @@ static void begin_trial(struct fleet_installer *i, const struct fleet_situation 
     i->trial_dial = fed_dialer_reconnect(s->connection->peer);
 }
 
-static void watch_trial(struct fleet_installer *i, const struct fleet_situation *s)
+static void watch_trial_alone(struct fleet_installer *i, const struct fleet_situation *s)
 {
     bool               is_connected = s->connection && s->connection->login.dial >= i->trial_dial;
     enum fleet_verdict verdict = fleet_trial_watch(i, s->conf, is_connected, fleet_number(i->attempt, "period_ms"));
 
     if (verdict == FLEET_PASSED && !fleet_is_closed() && fleet_findings_are_pending(i))
         return;
-    if (verdict == FLEET_PASSED && on_main(commit, (struct step){ .installer = i })) {
+    if (verdict == FLEET_PASSED && on_main(commit, (struct step){ .installer = i }))
         fleet_trial_passed(i);
-        fleet_stack_prune_files(fed.broker->data_dir, i->state);
-    } else if (verdict != FLEET_UNDECIDED) {
+    else if (verdict != FLEET_UNDECIDED)
         roll_back(i, s->conf, verdict == FLEET_FAILED_MAYBE_BY_CHANCE);
-    }
+}
+
+static void begin_trial(struct fleet_installer *i, const struct fleet_situation *s)
+{
+    (fleet_is_cluster() ? fleet_cluster_begin_trial : begin_trial_alone)(i, s);
+}
+
+static void watch_trial(struct fleet_installer *i, const struct fleet_situation *s)
+{
+    (fleet_is_cluster() ? fleet_cluster_watch_trial : watch_trial_alone)(i, s);
 }
 
 const struct fleet_installer_ops fleet_bundle_ops = {

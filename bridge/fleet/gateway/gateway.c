@@ -6,6 +6,7 @@
 #include "bridge/fleet/gateway/access_digests.h"
 #include "bridge/fleet/gateway/closure.h"
 #include "bridge/fleet/gateway/cloud_time.h"
+#include "bridge/fleet/gateway/cluster_trial.h"
 #include "bridge/fleet/gateway/commands.h"
 #include "bridge/fleet/gateway/download.h"
 #include "bridge/fleet/gateway/identity.h"
@@ -21,7 +22,6 @@
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/metrics.h"
 #include "broker/lib/expr/json_text.h"
-#include "broker/store/node_state.h"
 #include "conf/settings/features/managed.h"
 
 enum { HEALTH_MIN_MS = 1000, AUTHORITIES_AGAIN_MS = 60000 };
@@ -37,6 +37,7 @@ static struct {
     json_t                  *overridden, *access_digests; /* as of the last reload */
     uint64_t                 health_ms, authorities_due_ms;
     unsigned                 alarms_version;
+    bool                     has_installers; /* in a cluster, they run on one node */
 } gateway;
 
 const struct conf_federation_link *fleet_managed_link(const struct conf *conf)
@@ -69,12 +70,6 @@ static void replace_json(json_t **slot, json_t *value)
     *slot = value;
 }
 
-/* It has no single data folder or program that a bundle or an update could be for. */
-static bool is_cluster(void)
-{
-    return fed.broker->state->membership != NULL;
-}
-
 /* ---- reports ---- */
 
 /* It omits the outage of the link that carries it. That outage is over, although its alarm lasts up to a second longer. */
@@ -102,7 +97,7 @@ static void add_alarm(const struct alarm *a, void *context)
 /* An alarm that several nodes have is reported once. */
 static void add_alarms_of_all_nodes(struct alarm_report *report)
 {
-    json_t *page = is_cluster() ? fleet_host()->get("/alarms?limit=10000") : NULL, *seen = json_object(), *row;
+    json_t *page = fleet_is_cluster() ? fleet_host()->get("/alarms?limit=10000") : NULL, *seen = json_object(), *row;
     size_t  i;
 
     if (!page)
@@ -120,7 +115,7 @@ static void add_alarms_of_all_nodes(struct alarm_report *report)
 
 static json_int_t count_clients(void)
 {
-    json_t  *stats = is_cluster() ? fleet_host()->get("/stats?aggregate=true") : NULL;
+    json_t  *stats = fleet_is_cluster() ? fleet_host()->get("/stats?aggregate=true") : NULL;
     uint64_t count =
         stats ? fleet_number(stats, "live_connections.count") : (uint64_t)metric_get(METRIC_LIVE_CONNECTIONS_COUNT);
 
@@ -148,7 +143,8 @@ static json_t *describe_health(void)
 
 static json_t *describe_progress(const struct conf *conf)
 {
-    json_t *said = json_pack("{s:[s, s, s, s, s, s, s, s, s], s:O*, s:o, s:o}", "functions", "health", "log", "commands", "bundles", "updates", "layers", "reverts", "refusals", "findings",
+    json_t *said = json_pack("{s:[s, s, s, s, s, s, s, s, s], s:O*, s:o, s:o}", "functions", "health", "log", "commands", "bundles",
+                             fleet_is_cluster() ? "cluster" : "updates", "layers", "reverts", "refusals", "findings",
                              "authorities", gateway.authorities, "bundle", fleet_installer_describe(FLEET_BUNDLE, conf), "update",
                              fleet_installer_describe(FLEET_UPDATE, conf));
     json_t *progress;
@@ -160,7 +156,7 @@ static json_t *describe_progress(const struct conf *conf)
     return progress;
 }
 
-static json_t *describe_progress_of_cluster(void)
+static json_t *describe_progress_without_bundles(void)
 {
     json_t *said = json_pack("{s:[s, s, s, s, s], s:O*}", "functions", "health", "log", "commands", "refusals", "cluster",
                              "authorities", gateway.authorities);
@@ -183,8 +179,10 @@ static void report(const struct conf *conf)
 {
     uint64_t age_ms = clock_monotonic_ms() - gateway.health_ms;
 
-    send_if_changed("progress", is_cluster() ? describe_progress_of_cluster() : describe_progress(conf),
-                    &gateway.progress);
+    if (gateway.has_installers)
+        send_if_changed("progress", describe_progress(conf), &gateway.progress);
+    else if (!fleet_cluster_takes_bundles(conf))
+        send_if_changed("progress", describe_progress_without_bundles(), &gateway.progress);
     if (fleet_flag(gateway.desired, "takes_refusals"))
         fleet_refusals_tick(gateway.connection);
     if (gateway.health && (age_ms < HEALTH_MIN_MS ||
@@ -243,15 +241,16 @@ static void follow_reload(void)
 
 static void run_installers(struct conf *conf)
 {
-    char site[FED_NAME_MAX + 1] = "";
+    char                         site[FED_NAME_MAX + 1] = "";
+    const struct fleet_situation s = { conf, gateway.connection, gateway.connected_ms, gateway.desired, site };
 
-    if (is_cluster())
-        return;
     fed_lock();
     if (gateway.connection)
         memcpy(site, gateway.connection->peer->site_name, sizeof(site));
     fed_unlock();
-    fleet_installers_tick(&(struct fleet_situation){ conf, gateway.connection, gateway.connected_ms, gateway.desired, site });
+    gateway.has_installers = !fleet_is_cluster() || fleet_cluster_tick(&s);
+    if (!fleet_is_cluster())
+        fleet_installers_tick(&s);
 }
 
 /* ---- the role ---- */
@@ -262,9 +261,9 @@ static void on_tick(struct conf *conf)
 
     if (!link)
         return;
-    if (!is_cluster() && atomic_exchange(&gateway.is_reloaded, false))
+    if ((!fleet_is_cluster() || fleet_cluster_takes_bundles(conf)) && atomic_exchange(&gateway.is_reloaded, false))
         follow_reload();
-    fleet_cloud_time_tick(!is_cluster());
+    fleet_cloud_time_tick(!fleet_is_cluster());
     follow_authorities(link);
     fleet_renewal_tick(conf, gateway.desired);
     run_installers(conf);
@@ -339,6 +338,7 @@ static void on_close(void)
 {
     fleet_warnings_save();
     fleet_installers_close();
+    fleet_cluster_close();
     replace_json(&gateway.authorities, NULL);
     replace_json(&gateway.access_digests, NULL);
     replace_json(&gateway.overridden, NULL);

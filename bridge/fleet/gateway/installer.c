@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "bridge/fleet/gateway/closure.h"
+#include "bridge/fleet/gateway/cluster_bundle.h"
 #include "bridge/fleet/gateway/download.h"
 #include "bridge/fleet/gateway/findings.h"
 #include "bridge/fleet/gateway/guards.h"
@@ -14,6 +15,7 @@
 #include "broker/lib/base/alarm.h"
 #include "broker/lib/base/clock.h"
 #include "broker/lib/base/log.h"
+#include "broker/store/node_state.h"
 #include "conf/settings/features/fleet_settings.h"
 #include "conf/settings/features/managed.h"
 
@@ -26,9 +28,29 @@ static const char *kind_of(const struct fleet_installer *i)
     return fleet_kind_name(i->ops->kind);
 }
 
+bool fleet_is_cluster(void)
+{
+    return fed.broker->state->membership != NULL;
+}
+
+/* The next leader must know what has failed. It never goes on with a trial, so it needs no watch list. */
+static bool is_replicated(const struct fleet_installer *i)
+{
+    return i->ops->kind == FLEET_BUNDLE && fleet_is_cluster();
+}
+
 static bool store_attempt(const struct fleet_installer *i)
 {
-    return fleet_attempt_write(fed.broker->data_dir, i->ops->kind, i->attempt);
+    json_t *row;
+    bool    is_stored;
+
+    if (!is_replicated(i))
+        return fleet_attempt_write(fed.broker->data_dir, i->ops->kind, i->attempt);
+    row = json_copy(i->attempt);
+    (void)json_object_del(row, "watch_list");
+    is_stored = fleet_cluster_row_put("attempt", row);
+    json_decref(row);
+    return is_stored;
 }
 
 static bool attempt_is_of_offer(const struct fleet_installer *i)
@@ -93,7 +115,7 @@ static void explain_consent(struct fleet_installer *i)
                                                     : ", or give that option to `ctl sites set`");
 }
 
-static void refuse(struct fleet_installer *i, const struct conf *conf, bool may_retry)
+void fleet_installer_refuse(struct fleet_installer *i, const struct conf *conf, bool may_retry)
 {
     bool is_news;
 
@@ -270,7 +292,7 @@ static void consider_offer(struct fleet_installer *i, const struct fleet_situati
     if (i->is_due || (has_failed && (!fleet_flag(i->attempt, "may_retry") || clock_monotonic_ms() < i->retry_ms)))
         return;
     if (!is_acceptable(i, s)) {
-        refuse(i, s->conf, true);
+        fleet_installer_refuse(i, s->conf, true);
     } else if (i->ops->kind == FLEET_UPDATE && !fleet_updates_are_installed(s->conf)) {
         i->is_due = true;
         end_refusal(i);
@@ -290,7 +312,7 @@ static void fetch(struct fleet_installer *i, const struct fleet_situation *s)
     }
     if (state == FLEET_DOWNLOAD_FAILED || (state == FLEET_DOWNLOADED && !i->ops->prepare(i, s))) {
         if (!atomic_load(fleet_is_stopping()))
-            refuse(i, s->conf, true);
+            fleet_installer_refuse(i, s->conf, true);
         return;
     }
     if (state == FLEET_DOWNLOADED)
@@ -309,7 +331,7 @@ static void log_trial(const struct fleet_installer *i)
 static void fail_unapplied(struct fleet_installer *i, const struct conf *conf, enum fleet_impact impact)
 {
     if (impact == FLEET_CUTS_LINK_TOPICS) {
-        refuse(i, conf, false);
+        fleet_installer_refuse(i, conf, false);
         return;
     }
     i->needs_restart = false;
@@ -322,6 +344,16 @@ static bool may_begin_trial(const struct fleet_installer *i, const struct conf *
 {
     return fleet_is_closed() || (clock_monotonic_ms() >= i->earliest_trial_ms &&
                                  (!i->needs_restart || conf_maintenance_window_is_open(conf, clock_unix_ms())));
+}
+
+bool fleet_installer_assess(struct fleet_installer *i, const struct fleet_situation *s)
+{
+    fleet_set_text(i->attempt, "closes", i->closes);
+    fleet_set_number(i->attempt, "period_ms", s->conf->federation.gateway.trial_period);
+    if (!look_at_plant(i->attempt) || assess_change(i, s->conf, i->attempt) != FLEET_HARMLESS)
+        return false;
+    i->ops->plan_trial(i, s);
+    return true;
 }
 
 /* The attempt is on disk before anything changes, so that a start can tell that a trial was cut off. */
@@ -348,7 +380,7 @@ static void begin_trial(struct fleet_installer *i, const struct fleet_situation 
     i->ops->plan_trial(i, s);
     if (!store_attempt(i)) {
         (void)fleet_fail(i->reason, "the data folder cannot be written");
-        refuse(i, s->conf, true);
+        fleet_installer_refuse(i, s->conf, true);
         return;
     }
     log_trial(i);
@@ -397,8 +429,8 @@ static void read_unsigned_consent(struct fleet_installer *i)
     }
 }
 
-/* Takes over `change`. A single release keeps the digest of its manifest, which is how release 0.3.0 names it. */
-static void set_change(struct fleet_installer *i, json_t *change)
+/* A single release keeps the digest of its manifest, which is how release 0.3.0 names it. */
+void fleet_installer_set_change(struct fleet_installer *i, json_t *change)
 {
     const json_t *offers = json_object_get(change, "offers");
     struct buffer text = { 0 };
@@ -442,7 +474,7 @@ static void follow_desired(struct fleet_installer *i, const struct fleet_situati
         json_decref(change);
         return;
     }
-    set_change(i, change);
+    fleet_installer_set_change(i, change);
     i->phase = FLEET_IDLE;
     i->is_due = false;
     needs_pruning |= change != NULL || i->ops->kind == FLEET_UPDATE;
@@ -490,6 +522,8 @@ static void advance(struct fleet_installer *i, const struct fleet_situation *s)
 /* A power cut can come between a commit and the end of its attempt. */
 static bool is_committed(const struct fleet_installer *i)
 {
+    if (is_replicated(i))
+        return fleet_cluster_has_committed(json_text_at(i->attempt, "file"));
     if (i->ops->kind == FLEET_BUNDLE)
         return !fleet_has_file(fed.broker->data_dir, CONF_TRIAL_FILE);
     return fleet_text_is(i->attempt, "version", i->version);
@@ -497,7 +531,9 @@ static bool is_committed(const struct fleet_installer *i)
 
 static void load(struct fleet_installer *i, const struct conf *conf)
 {
-    i->attempt = fleet_attempt_read(fed.broker->data_dir, i->ops->kind);
+    i->attempt = is_replicated(i) ? fleet_cluster_row("attempt") : NULL;
+    i->attempt = i->attempt ? i->attempt : fleet_attempt_read(fed.broker->data_dir, i->ops->kind);
+    has_news = true;
     pause_after_failure(i, conf);
     needs_pruning = true;
     i->ops->read_version(i);
@@ -570,6 +606,11 @@ static struct fleet_installer *find_trial(void)
     return NULL;
 }
 
+bool fleet_installers_have_trial(void)
+{
+    return find_trial() != NULL;
+}
+
 void fleet_installers_tick(const struct fleet_situation *s)
 {
     for (unsigned kind = 0; kind < FLEET_KINDS; kind++) {
@@ -578,8 +619,13 @@ void fleet_installers_tick(const struct fleet_situation *s)
     }
     if (broker_is_to_restart())
         return;
-    if (find_trial())
+    if (find_trial()) {
         find_trial()->ops->watch_trial(find_trial(), s);
+        if (fleet_is_cluster()) { /* all nodes leave this trial before the next is prepared */
+            set_alarms();
+            return;
+        }
+    }
     for (unsigned kind = 0; s->desired && has_news && kind < FLEET_KINDS; kind++)
         follow_desired(&installers[kind], s);
     has_news = has_news && (!s->desired || find_trial());
@@ -661,11 +707,18 @@ void fleet_installers_add_installed(json_t *progress, const struct conf *conf, c
     (void)json_object_set_new(progress, "awaits_finish", json_boolean(fleet_update_awaits_finish()));
 }
 
+void fleet_installer_fini(struct fleet_installer *i)
+{
+    json_decref(i->attempt);
+    json_decref(i->change);
+    json_decref(i->state);
+    *i = (struct fleet_installer){ .ops = i->ops };
+}
+
 void fleet_installers_close(void)
 {
-    for (unsigned kind = 0; kind < FLEET_KINDS; kind++) {
-        json_decref(installers[kind].attempt);
-        json_decref(installers[kind].change);
-        json_decref(installers[kind].state);
-    }
+    for (unsigned kind = 0; kind < FLEET_KINDS; kind++)
+        fleet_installer_fini(&installers[kind]);
+    if (!atomic_load(fleet_is_stopping()))
+        set_alarms();
 }

@@ -76,7 +76,26 @@ json_t *fleet_installer_describe(enum fleet_kind kind, const struct conf *conf);
 /* Adds `awaits_bundles`, `installed` (cloud/installed.h), `findings` and `awaits_finish` to a progress. `overridden` is as in guards.h. */
 void fleet_installers_add_installed(json_t *progress, const struct conf *conf, const json_t *overridden,
                                     json_t *digests);
+bool    fleet_installers_have_trial(void);
+/* A later tick begins anew, from what is stored. */
 void    fleet_installers_close(void);
+
+/* ---- for a cluster (cluster_trial.h) ---- */
+
+bool fleet_is_cluster(void);
+/* Takes over `change`. */
+void fleet_installer_set_change(struct fleet_installer *i, json_t *change);
+/* Whether the change spares what is in use on this node. If so, the attempt has what its trial watches; if not, see i->reason. */
+MUST_USE bool fleet_installer_assess(struct fleet_installer *i, const struct fleet_situation *s);
+/* With i->reason. */
+void fleet_installer_refuse(struct fleet_installer *i, const struct conf *conf, bool may_retry);
+void fleet_installer_fini(struct fleet_installer *i);
+/* Checks trial.conf, and sets i->needs_restart. False: see i->reason. */
+MUST_USE bool fleet_bundle_check(struct fleet_installer *i, const struct fleet_situation *s);
+/* trial.conf is in force, and becomes bundle.conf; or the settings return to bundle.conf. Thread of these three: main. */
+MUST_USE bool fleet_bundle_commit(const char *dir);
+void          fleet_bundle_roll_back(struct broker *b, const struct fleet_host *host);
+void          fleet_bundle_stop_keeping_links(void);
 
 /* ---- for the two kinds ---- */
 

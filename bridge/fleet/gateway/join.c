@@ -17,16 +17,18 @@
 #include "broker/lib/base/text_file.h"
 #include "broker/lib/expr/json_text.h"
 #include "broker/store/node_state.h"
+#include "cluster/link/links.h"
 #include "conf/settings/features/fleet_settings.h"
 #include "conf/settings/features/managed.h"
 
 #define LINK_NAME "cloud"
+#define BUNDLES_KEY "federation.gateway.cluster_bundles"
 
 struct joining {
     char              *data_dir;
     struct fleet_token token;
     const char        *proxy, *signing_key;
-    bool               is_cluster, lacks_bundles, awaits_guards;
+    bool               is_cluster, sets_cluster_bundles, lacks_bundles, awaits_guards;
     char               reason[FLEET_REASON_SIZE];
 };
 
@@ -115,10 +117,11 @@ static json_t *signing_keys_of(const struct joining *j, const json_t *issued)
 /* The profile of a nanomq.conf has no audit log, and the cloud's commands are to be in one. */
 static bool write_link_settings(const struct joining *j, const json_t *issued)
 {
-    json_t *settings = json_pack("{s:{s:{s:{s:s, s:s*, s:b, s:o, s:o}}, s:{s:s, s:o}}, s:{s:{s:b}}}", "federation", "links", LINK_NAME,
+    json_t *settings = json_pack("{s:{s:{s:{s:s, s:s*, s:b, s:o, s:o}}, s:{s:s, s:o, s:o*}}, s:{s:{s:b}}}", "federation", "links", LINK_NAME,
                                  "server", j->token.server, "proxy", j->proxy, "enrolled", true, "up",
                                  topics_of(json_object_get(issued, "up")), "down", topics_of(json_object_get(issued, "down")),
-                                 "gateway", "link", LINK_NAME, "signing_keys", signing_keys_of(j, issued), "log", "audit", "enable", true);
+                                 "gateway", "link", LINK_NAME, "signing_keys", signing_keys_of(j, issued), "cluster_bundles",
+                                 j->sets_cluster_bundles ? json_true() : NULL, "log", "audit", "enable", true);
     char         *text = json_dumps(settings, JSON_INDENT(2));
     struct buffer file = { 0 };
     bool          is_written;
@@ -222,12 +225,26 @@ static void print_state_of_bundles(const struct joining *j, const json_t *issued
     json_decref(keys);
 }
 
+static void print_state_of_cluster(const struct joining *j, const json_t *issued)
+{
+    json_t *keys = signing_keys_of(j, issued);
+
+    if (json_array_size(keys) == 0)
+        (void)puts("All nodes of this cluster share the link. It takes no bundle or update, so only its own settings "
+                   "control access.\nTo take bundles, put a key into federation.gateway.signing_keys.");
+    else
+        (void)puts("All nodes of this cluster share the link and the site's bundles. Until it has those, only its own "
+                   "settings control access.");
+    if (!j->sets_cluster_bundles)
+        (void)puts("This cluster takes bundles only while " BUNDLES_KEY " is true.");
+    json_decref(keys);
+}
+
 static void print_result(const struct joining *j, const json_t *issued)
 {
     (void)printf("Joined %s as site %s. The data folder is %s.\n", j->token.server, j->token.site, j->data_dir);
     if (j->is_cluster)
-        (void)puts("All nodes of this cluster share the link. It takes no bundle or update, so only its own settings "
-                   "control access.");
+        print_state_of_cluster(j, issued);
     else
         print_state_of_bundles(j, issued);
 }
@@ -256,6 +273,21 @@ static bool join(struct joining *j)
     return has_joined;
 }
 
+/* A cluster that is enrolled already keeps what it has. One that may have nodes which do not know the setting is left to its operator. */
+static bool sets_cluster_bundles(const struct joining *j)
+{
+    uint16_t      level = node_state_stored_level(j->data_dir);
+    struct buffer file = { 0 };
+    bool          is_enrolled = fleet_read_file(j->data_dir, CONF_LINK_FILE, &file);
+    json_t       *link = is_enrolled ? fleet_parse(view_skip(buffer_view(&file), view_find(buffer_view(&file), '\n'))) : NULL;
+    bool    sets =
+        is_enrolled ? json_is_true(fleet_setting_at(link, BUNDLES_KEY)) : level == 0 || level >= LINK_FEATURE_0_9;
+
+    json_decref(link);
+    buffer_fini(&file);
+    return sets;
+}
+
 int fleet_join(const struct conf_source *source, const struct conf *conf, const char *token, const char *proxy,
                const char *signing_key, bool replaces, bool *is_closed)
 {
@@ -264,6 +296,7 @@ int fleet_join(const struct conf_source *source, const struct conf *conf, const 
     bool           has_joined;
 
     j.is_cluster = conf && node_state_expects_peers(j.data_dir, conf);
+    j.sets_cluster_bundles = j.is_cluster && sets_cluster_bundles(&j);
     (void)signal(SIGPIPE, SIG_IGN);
     if (signing_key && !conf_signing_key_parse(signing_key, key))
         has_joined = fleet_fail(j.reason, "--signing-key is not a public key as `mainspring sign key` prints it");

@@ -17,6 +17,8 @@ bool fleet_updates_are_installed(const struct conf *conf)
 {
     static enum { UNKNOWN, UNMANAGED, MANAGED } program;
 
+    if (fleet_is_cluster()) /* its operator updates one node after the other */
+        return false;
     if (conf->federation.gateway.updates != CONF_UPDATES_AUTO)
         return conf->federation.gateway.updates == CONF_UPDATES_INSTALL;
     if (program == UNKNOWN)

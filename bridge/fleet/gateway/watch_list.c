@@ -1,12 +1,14 @@
 /* watch_list.c - see watch_list.h. */
 #include "bridge/fleet/gateway/watch_list.h"
 
+#include "bridge/fleet/gateway/installer.h"
 #include "bridge/fleet/gateway/survey.h"
 #include "bridge/fleet/release.h"
 #include "bridge/fleet/service.h"
 #include "broker/core/protocol/connection.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
+#include "broker/lib/base/text/url.h"
 #include "broker/lib/mqtt/topic.h"
 
 enum { PAUSE_MIN_MS = 3000, MESSAGES_MIN = 3 };
@@ -155,6 +157,22 @@ static void strike_off(void *arg, const struct fleet_login_use *login)
     json_decref(described);
 }
 
+static bool is_connected_to_cluster(const char *client_id)
+{
+    struct buffer path = { 0 };
+    json_t       *client;
+    bool          is_connected;
+
+    buffer_printf(&path, "/clients/");
+    http_escape(view_of(client_id), &path);
+    buffer_append(&path, "", 1);
+    client = fleet_host()->get(buffer_view(&path).p);
+    is_connected = fleet_flag(client, "connected");
+    json_decref(client);
+    buffer_fini(&path);
+    return is_connected;
+}
+
 static void find_missing_clients(const json_t *list, uint64_t since_ms, struct fleet_losses *losses)
 {
     struct roll_call call = { json_copy(json_object_get(list, "reconnects")), since_ms };
@@ -164,6 +182,10 @@ static void find_missing_clients(const json_t *list, uint64_t since_ms, struct f
     if (call.missing)
         fleet_usage_each_login(strike_off, &call);
     json_object_foreach(call.missing, id, client) {
+        if (fleet_is_cluster() && !fleet_flag(client, "has_moved") && is_connected_to_cluster(id))
+            (void)json_object_set_new(client, "has_moved", json_true());
+        if (fleet_flag(client, "has_moved"))
+            continue;
         fleet_losses_add(losses, (struct fleet_use_key){ FLEET_USE_LOGIN, view_of(id), view_of(json_text_at(client, "user")) },
                          "it was disconnected, and has not come back");
     }

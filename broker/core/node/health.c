@@ -18,6 +18,7 @@ static pthread_mutex_t waiting_lock = PTHREAD_MUTEX_INITIALIZER;
 static char            waiting[1024] = "opening its store";
 static char            closed_listener[300];    /* under waiting_lock */
 static atomic_bool     has_started, is_stopping, had_all_listeners, is_loading_lookups, is_access_outdated;
+static atomic_bool     is_bundle_due, is_bundle_unusable;
 static atomic_ullong   ticked_ms[TOPIC_WORKERS_MAX]; /* 0: not yet */
 
 void health_set_waiting(const char *text)
@@ -44,7 +45,27 @@ void health_set_access_outdated(bool is_outdated)
 
 bool health_access_is_outdated(void)
 {
-    return atomic_load(&is_access_outdated);
+    return atomic_load(&is_access_outdated) || health_bundle_is_unusable();
+}
+
+void health_set_bundle_due(bool is_due)
+{
+    atomic_store(&is_bundle_due, is_due);
+}
+
+bool health_bundle_is_due(void)
+{
+    return atomic_load(&is_bundle_due);
+}
+
+void health_set_bundle_unusable(bool is_unusable)
+{
+    atomic_store(&is_bundle_unusable, is_unusable);
+}
+
+bool health_bundle_is_unusable(void)
+{
+    return atomic_load(&is_bundle_unusable);
 }
 
 void health_set_started(void)

@@ -19,6 +19,12 @@ bool health_is_loading_lookups(void);
 /* The node lacks a revision of the settings that guards access. Meanwhile it is not ready, and admits no client. */
 void health_set_access_outdated(bool is_outdated);
 bool health_access_is_outdated(void);
+/* A cluster of gateways has committed or rolled back a bundle, and this node has yet to follow. Meanwhile it starts no device. */
+void health_set_bundle_due(bool is_due);
+bool health_bundle_is_due(void);
+/* It cannot follow. It gives its devices up, and its access counts as outdated. */
+void health_set_bundle_unusable(bool is_unusable);
+bool health_bundle_is_unusable(void);
 /* The store, the workers and the REST API may be used from now on. */
 void health_set_started(void);
 void health_set_stopping(void);

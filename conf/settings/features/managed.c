@@ -56,8 +56,12 @@ char *conf_find_data_dir(const struct conf_source *src)
 /* These say who the gateway is, and what the cloud may do there. */
 static void refuse_local_keys(const struct conf_value *bundle, struct conf_report *report)
 {
-    static const char *const keys[] = { "node", "cluster", "federation.gateway.link",
-                                        "federation.gateway.allow_commands", "federation.gateway.updates" };
+    static const char *const keys[] = { "node",
+                                        "cluster",
+                                        "federation.gateway.link",
+                                        "federation.gateway.allow_commands",
+                                        "federation.gateway.updates",
+                                        "federation.gateway.cluster_bundles" };
 
     for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         const struct conf_value *v = conf_value_at(bundle, keys[i]);

@@ -16,7 +16,7 @@ from support.waiting import eventually
 
 def enrol(fleet: Fleet, node: Node) -> None:
     joined = join(node, fleet.invite("basel"))
-    assert joined.returncode == 0 and "takes no bundle or update" in joined.stdout, joined.stdout + joined.stderr
+    assert joined.returncode == 0 and "share the link and the site's bundles" in joined.stdout, joined.stdout + joined.stderr
     fleet.await_connected("basel")
 
 
@@ -68,12 +68,11 @@ def test_one_join_enrols_all_nodes_and_the_link_survives_a_renewal_and_the_loss_
         take(reader, [21])
         fleet.await_connected("basel")
 
-        for_site = ask(fleet.cloud, "rollouts", "start", fleet.sign("bundle", "{}", "--site", "basel"))
-        assert for_site.returncode != 0 and "site basel is a cluster" in for_site.stdout + for_site.stderr
-        fleet.gateway("bern")
-        for_all = fleet.roll_out(fleet.sign("bundle", "mqtt.max_inflight = 7", "--all"))
+        update = ("--version", "9.0.0", "--architecture", eventually(lambda: fleet.site("basel")["update"]["architecture"]))
+        for_site = ask(fleet.cloud, "rollouts", "start", fleet.sign("update", "#!/bin/sh\n", "--site", "basel", *update))
+        assert for_site.returncode != 0 and "site basel is a cluster, which takes no updates" in for_site.stdout + for_site.stderr
+        for_all = fleet.roll_out(fleet.sign("update", "#!/bin/sh\n", "--all", *update))
         assert "is a cluster" in fleet.await_stage(for_all, "basel", "unavailable")["reason"]
-        fleet.await_stage(for_all, "bern", "done")
 
 
 def test_nodes_whose_files_have_a_mistake_get_the_link_and_keep_their_other_settings() -> None:
