@@ -11,6 +11,7 @@
 #include "broker/admin/admin.h"
 #include "broker/admin/certs/managed_certs.h"
 #include "broker/admin/settings/shared_settings.h"
+#include "broker/admin/streams/declared_collections.h"
 #include "broker/backup/backup_files.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
@@ -79,6 +80,7 @@ static const struct large_feature features[] = {
     { .phases = { [PHASE_START] = files_start, [PHASE_OPEN] = open_files, [PHASE_FINISH] = finish_files } },
     { .phases = { [PHASE_START] = start_devices }, .backup_file = &devices_backup_file },
     { .phases = { [PHASE_START] = start_admin, [PHASE_OPEN] = open_admin, [PHASE_POLL] = poll_admin, [PHASE_CLOSE] = close_admin } },
+    { .phases = { [PHASE_POLL] = declared_collections_poll } },
     { .phases = { [PHASE_START] = edge_start, [PHASE_OPEN] = open_edge, [PHASE_CLOSE] = close_edge } },
     { .phases = { [PHASE_OPEN] = open_fleet, [PHASE_CLOSE] = close_fleet }, .backup_file = &fleet_backup_file },
     { .phases = { [PHASE_CLOSE] = close_devices } }, /* first, so that the last readings find everything open */

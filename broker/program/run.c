@@ -14,6 +14,7 @@
 #include "broker/admin/settings/shared_settings.h"
 #include "broker/admin/settings/start_summary.h"
 #include "broker/admin/streams/collection_alarms.h"
+#include "broker/admin/streams/declared_collections.h"
 #include "broker/admin/streams/replay.h"
 #include "broker/core/broker.h"
 #include "broker/core/hook.h"
@@ -89,6 +90,7 @@ static enum status serve_with_shared_settings(struct broker *b)
     st = shared_settings_wait_until_usable();
     if (st == ST_OK) {
         controls_follow_enrolment(b);
+        declared_collections_start(b);
         st = broker_serve(b);
     }
     if (st != ST_OK)

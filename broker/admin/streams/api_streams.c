@@ -234,7 +234,10 @@ void api_collection_change(struct call *c)
     struct buffer      why = { 0 };
     struct collection *old = is_done(c, tables_barrier_wait(c->broker->state->tables)) ? named(c, true) : NULL;
 
-    if (old)
+    if (old && collection_is_declared(c->conf, old))
+        reply_error(c, 400, "BAD_REQUEST", "This %s follows the setting %s.declared; change it there",
+                    collection_kind_name(old->kind), old->kind == COLLECTION_STREAM ? "streams" : "mq");
+    else if (old)
         store(c, requested_collection(c, old, &why), false, &why);
     collection_unref(old);
 }

@@ -12,7 +12,8 @@ static const char *const entry_patterns[] = {
     "listeners.*.*",         "connectors.*.*",      "actions.*.*",
     "sources.*.*",           "rule_engine.rules.*", "rule_engine.lookup_tables.*",
     "schema_registry.*.*",   "devices.*",           "federation.links.*",
-    "authorization.roles.*", "dashboard.sso.*",     NULL,
+    "authorization.roles.*", "dashboard.sso.*",     "device_templates.*",
+    "streams.declared.*",    "mq.declared.*",       NULL,
 };
 
 static const char *const chain_patterns[] = {

@@ -469,4 +469,5 @@ void collections_find_invalid(const struct conf *conf, struct conf_report *repor
         check_template(conf, (enum collection_kind)kind, false, report);
         check_template(conf, (enum collection_kind)kind, true, report);
     }
+    declarations_find_invalid(conf, report);
 }

@@ -15,3 +15,21 @@ json_t *collection_to_stored_json(const struct collection *c);
 /* As collection_from_json() for those. If `keeps_all`, a queue or a last-value stream has seven days only if they were asked for. */
 MUST_USE struct collection *collection_from_stored_json(enum collection_kind kind, const json_t *fields, bool keeps_all,
                                                         struct buffer *why);
+
+/* ---- declarations.c ---- */
+
+/* An entry of streams.declared or mq.declared. */
+struct declaration {
+    const struct conf       *conf;
+    enum collection_kind     kind;
+    const char              *section, *name;
+    const struct conf_value *fields;
+};
+
+void declarations_each(const struct conf *conf, void (*fn)(void *arg, const struct declaration *d), void *arg);
+/* Adds a CONF_INVALID for each entry that cannot be used. */
+void declarations_find_invalid(const struct conf *conf, struct conf_report *report);
+/* As collection_from_request(). Without `old`, the result for PARTS_STREAM only shows that the entry is valid. */
+MUST_USE struct collection *collection_from_declaration(const struct declaration *d, const struct collection *old,
+                                                        struct buffer *why);
+bool                        collection_is_declared(const struct conf *conf, const struct collection *c);
