@@ -28,6 +28,8 @@
     F(TAGS, tags, NULL, NULL, "The tags by name.") \
     F(RECORDS, records, NULL, IS(.when = "driver=modbus opcua s7"), "Records by name: one message for each part.") \
     F(STRING, topic, "", IS(.required = true), "Topic below which the tags are published.") \
+    F(BOOL, enable, "true", IS(), "Whether the device is read. If not, it is offline with the reason disabled, and raises no alarm.") \
+    F(STRING, template, "", IS(.applies_in_place = true), "Name in device_templates of the keys that the device does not set itself.") \
     F(STRING, tags_file, "", IS(.file = CONF_FILE_TAGS, .applies_in_place = true), "CSV file with more tags.") \
     F(STRING, endpoint, "", IS(.when = "driver=modbus opcua s7 hart_ip hbm_stream"), "Address of the device: opc.tcp://HOST:PORT for OPC UA, else HOST[:PORT].") \
     F(DURATION, timeout, "5s", NULL, "Time limit for connecting, and for each answer.") \

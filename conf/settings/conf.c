@@ -15,6 +15,7 @@
 #include "conf/settings/compat/old_forms.h"
 #include "conf/settings/compat/renamed_keys.h"
 #include "conf/settings/features/anonymous_access.h"
+#include "conf/settings/features/device_templates.h"
 #include "conf/settings/features/listener_address.h"
 #include "conf/settings/features/managed.h"
 #include "conf/settings/features/topic_rules.h"
@@ -77,6 +78,16 @@ static void enable_audit_for_devices(struct conf *c)
         if (writers && (writers->count > 0 || conf_value_is_scalar(writers)))
             c->log.audit.enable = true;
     }
+}
+
+/* The built-in stream needs no setting. */
+static void enable_declared_streams(struct conf *c)
+{
+    const struct conf_value *declared = c->streams.declared;
+
+    if (conf_is_object(declared) && declared->count > (conf_member(declared, "_parts") != NULL) &&
+        !conf_key_is_set(c, "streams.enable"))
+        c->streams.enable = CONF_COLLECTIONS_AUTO;
 }
 
 static void lengthen_session(struct conf_mqtt *mqtt, const struct conf_durable_sessions *durable)
@@ -226,6 +237,7 @@ static struct conf *build(struct hocon *h, const struct conf_source *src, struct
     struct conf_apply a;
 
     root = conf_add_local_topic_rules(&h->arena, conf_upgrade(&h->arena, root));
+    root = conf_apply_device_templates(&h->arena, root, h->report);
     name_log_files(h, root);
     conf_apply_init(&a, &h->arena, h->report);
     a.profile = (enum conf_profile)early_choice(root, "profile");
@@ -240,6 +252,7 @@ static struct conf *build(struct hocon *h, const struct conf_source *src, struct
     conf_derive_topic_rules(c, &h->arena, h->report);
     set_folders(c, src, &h->arena);
     enable_audit_for_devices(c);
+    enable_declared_streams(c);
     follow_crl_opt_outs(c);
     conf_apply_listener_address(c, h->report);
     conf_limit_anonymous_access(c, src->nanomq != NULL, &h->arena, h->report);
@@ -530,8 +543,8 @@ const struct conf_zone *conf_zone_find(const struct conf *c, const char *name)
 
 bool conf_keeps_sessions(const struct conf *c)
 {
-    bool keeps =
-        c->durable_sessions.enable || c->streams.enable != CONF_COLLECTIONS_OFF || c->mq.enable == CONF_COLLECTIONS_ON;
+    bool keeps = c->durable_sessions.enable || c->streams.enable != CONF_COLLECTIONS_OFF ||
+                 c->mq.enable == CONF_COLLECTIONS_ON || (conf_is_object(c->mq.declared) && c->mq.declared->count > 0);
 
     for (size_t i = 0; i < c->zones_count; i++)
         keeps |= c->zones[i].durable_sessions.enable;

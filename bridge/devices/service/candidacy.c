@@ -47,7 +47,7 @@ static void name_unit(struct candidacy *c, const struct device_settings *s)
         bus += digest_of(s->nodes.items[i]);
     if (!s->rtu && s->framing == MODBUS_FRAMING_RTU)
         bus = digest_of(s->tcp ? s->tcp : s->endpoint);
-    if (bus)
+    if (bus && s->enable) /* a disabled device never fails, so it must not hold a bus on its node */
         (void)snprintf(c->unit, sizeof(c->unit), BUS_PREFIX "%016" PRIx64, bus);
     else
         (void)snprintf(c->unit, sizeof(c->unit), "%s", s->name);
@@ -145,7 +145,7 @@ void candidacy_probe(struct live_device *d, const struct owner_row *owner, uint6
     uint64_t          end_ms = now_ms + PROBE_MS + d->settings->timeout_ms;
     enum owner_health health;
 
-    if (d->gateway || is_on_bus(d) || !candidacy_is_allowed(d->settings))
+    if (d->gateway || !d->settings->enable || is_on_bus(d) || !candidacy_is_allowed(d->settings))
         return;
     health = health_of(d, owner);
     if (health == OWNER_READS) { /* if it has moved, this node has failed where another has not */

@@ -146,7 +146,7 @@ void device_alarms_update(struct live_device *d, uint64_t now_ms)
         bool stays = alarms[i].holds == is_offline && d->alarms.active & 1u << i && is_being_tried(d);
 
         if (!stays)
-            set_alarm(d, i, service_reads(d) && alarms[i].holds(d, now_ms, text) ? text : NULL);
+            set_alarm(d, i, service_reads(d) && d->settings->enable && alarms[i].holds(d, now_ms, text) ? text : NULL);
     }
 }
 

@@ -217,7 +217,8 @@ static void follow_plan(struct live_device *d, uint64_t now_ms)
 {
     const struct owner_row *owner = find_owner(d->settings->name);
     bool                    is_to_own = is_mine(owner) && is_mine(find_owner(d->candidacy.unit)) && is_chosen(d);
-    bool                    follows_nodes = d->gateway || (d->process != NULL) == candidacy_is_allowed(d->settings);
+    bool                    follows_nodes =
+        d->gateway || !d->settings->enable || (d->process != NULL) == candidacy_is_allowed(d->settings);
     bool may_start = self.is_certain && has_lease() && is_candidate() && !health_bundle_is_due() &&
                      (candidacy_is_allowed(d->settings) || now_ms >= d->role_ms + STAND_IN_MS);
 

@@ -209,6 +209,8 @@ static void log_state(UNUSED void *arg, const struct model *m)
 {
     if (m->state == DEVICE_ONLINE)
         log_info(NULL, "device_online device=%s", m->settings->name);
+    else if (!m->settings->enable)
+        log_info(NULL, "device_disabled device=%s", m->settings->name);
     else if (strcmp(m->reason, "stopped") != 0 && strcmp(m->reason, "removed") != 0)
         log_limited(LOG_WARN, NULL, "device_offline device=%s reason=%s detail=\"%s\"", m->settings->name, m->reason,
                     m->detail);
@@ -284,7 +286,7 @@ static void add_model(struct live_device *d)
     d->id = ++life.last_id;
     d->model = model_new(d->settings, &life.output);
     d->model->id = d->id;
-    d->gateway = d->settings->driver == &driver_thingspro ? gateway_new(d->settings) : NULL;
+    d->gateway = d->settings->driver == &driver_thingspro && d->settings->enable ? gateway_new(d->settings) : NULL;
     table_add(&service.by_id, &d->item, d->id);
 }
 
@@ -301,7 +303,9 @@ static void free_model(struct live_device *d)
 void service_start_reading(struct live_device *d)
 {
     triggers_load();
-    if (!candidacy_is_allowed(d->settings))
+    if (!d->settings->enable)
+        service_set_offline(d, "disabled", "its setting `enable` is false");
+    else if (!candidacy_is_allowed(d->settings))
         service_set_offline(
             d, "no_node",
             "no running node with this device is listed in its `nodes`; compare them with `ctl cluster status`");

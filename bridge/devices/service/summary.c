@@ -157,8 +157,8 @@ void summary_update(uint64_t now_ms)
         if (!service_reads(d))
             continue;
         count++;
-        offline += d->model->state == DEVICE_OFFLINE;
-        bad_tags += d->model->bad_tags;
+        offline += d->model->state == DEVICE_OFFLINE && d->settings->enable;
+        bad_tags += d->settings->enable ? d->model->bad_tags : 0;
         digest = hash_bytes_seeded(facts, sizeof(facts), digest);
     }
     set_gauges(count, offline, bad_tags);

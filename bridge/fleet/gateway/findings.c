@@ -29,7 +29,8 @@ static json_t *failing_devices(const json_t *names)
     size_t  k;
 
     json_array_foreach(devices, k, device) {
-        bool works = fleet_text_is(device, "state", "online") && fleet_number(device, "bad_tags") == 0;
+        bool works = fleet_text_is(device, "reason", "disabled") ||
+                     (fleet_text_is(device, "state", "online") && fleet_number(device, "bad_tags") == 0);
 
         if (!works && json_object_get(names, json_text_at(device, "name")))
             (void)json_object_set(failing, json_text_at(device, "name"), device);

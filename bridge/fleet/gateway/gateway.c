@@ -132,7 +132,8 @@ static json_t *describe_health(void)
     fed_outage_alarm_name(gateway.connection->peer, active.own_outage);
     add_alarms_of_all_nodes(&active);
     for (size_t i = 0; i < json_array_size(devices); i++)
-        offline += *json_text_at(json_array_get(devices, i), "reason") != '\0';
+        offline += *json_text_at(json_array_get(devices, i), "reason") != '\0' &&
+                   !fleet_text_is(json_array_get(devices, i), "reason", "disabled");
     said = json_pack("{s:I, s:I, s:I, s:o, s:I, s:I, s:o*}", "clients", count_clients(),
                      "clock_offset_s", (json_int_t)fleet_clock_offset_s(), "alarm_count", (json_int_t)active.count, "alarms", active.alarms,
                      "device_count", (json_int_t)json_array_size(devices), "devices_offline", (json_int_t)offline, "devices", devices);

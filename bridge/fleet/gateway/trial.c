@@ -44,20 +44,22 @@ static const json_t *find_device(const json_t *devices, const char *name)
     return NULL;
 }
 
-/* "*" lets a device be removed, but not fail. */
+/* "*" lets a device be removed or disabled, but not fail. */
 static enum device_result judge_device(const struct fleet_trial *t, const json_t *before,
                                        char reason[static FLEET_REASON_SIZE])
 {
     const char   *name = json_text_at(before, "name");
     const json_t *now = find_device(json_object_get(t->now, "devices"), name);
+    bool          is_ended = !now || fleet_text_is(now, "reason", "disabled");
     char          word[80];
 
     (void)snprintf(word, sizeof(word), "device:%.64s", name);
     if (!fleet_text_is(before, "state", "online") ||
-        (fleet_consent_names(t->closes, word) && (!now || !strchr(t->closes, '*'))))
+        (fleet_consent_names(t->closes, word) && (is_ended || !strchr(t->closes, '*'))))
         return DEVICE_WORKS;
-    if (!now)
-        (void)fleet_fail(reason, "it removes the device %.64s; if that is meant, sign it with --closes %s", name, word);
+    if (is_ended)
+        (void)fleet_fail(reason, "it %s the device %.64s; if that is meant, sign it with --closes %s",
+                         now ? "disables" : "removes", name, word);
     else if (!fleet_text_is(now, "state", "online"))
         (void)fleet_fail(reason, "the device %.64s was online, and is %.16s with it%s%.160s", name,
                          json_text_at(now, "state"), *json_text_at(now, "reason") ? ": " : "",

@@ -38,8 +38,8 @@ static bool has_setting(const struct conf_value *v, const char *key, const char 
 
 static bool is_in_use(const struct conf *conf, const char *key, const char *text)
 {
-    static const char *const roots[] = { "connectors",    "actions", "sources", "authentication",
-                                         "authorization", "ai",      "devices", "schema_registry" };
+    static const char *const roots[] = { "connectors", "actions", "sources",          "authentication", "authorization",
+                                         "ai",         "devices", "device_templates", "schema_registry" };
 
     if (strcmp(key, "bootstrap_file") == 0 && strcmp(text, "${EMQX_ETC_DIR}/auth-built-in-db-bootstrap.csv") == 0)
         return true; /* a default that the API shows */

@@ -11,6 +11,7 @@
 #include "tests/unit/bridge/fleet/fleet_json.h"
 
 #define PLC(state, bad) "{'devices': [{'name': 'plc', 'state': '" state "', 'bad_tags': " #bad "}]}"
+#define DISABLED_PLC "{'devices': [{'name': 'plc', 'state': 'offline', 'reason': 'disabled'}]}"
 
 static void test_a_change_is_kept_only_when_what_worked_still_works(void **state)
 {
@@ -38,6 +39,8 @@ static void test_a_change_is_kept_only_when_what_worked_still_works(void **state
         { PLC("online", 0), "{}", "device:other", FLEET_LINK_UP, 60, FLEET_FAILED, "--closes device:plc" },
         { PLC("online", 0), "{}", "tcp:a,device:plc", FLEET_LINK_UP, 30, FLEET_PASSED, "" },
         { PLC("online", 0), "{}", "*", FLEET_LINK_UP, 30, FLEET_PASSED, "" },
+        { PLC("online", 0), DISABLED_PLC, "", FLEET_LINK_UP, 60, FLEET_FAILED, "disables the device plc" },
+        { PLC("online", 0), DISABLED_PLC, "*", FLEET_LINK_UP, 30, FLEET_PASSED, "" },
         { PLC("online", 0), PLC("offline", 0), "*", FLEET_LINK_UP, 60, FLEET_FAILED, "plc was online" },
     };
 
