@@ -10,6 +10,7 @@
 #include "broker/core/broker.h"
 #include "broker/core/node/health.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/alarm_names.h"
 #include "broker/lib/base/clock.h"
 #include "broker/store/node_state.h"
 #include "cluster/tables/tables.h"
@@ -290,10 +291,10 @@ static void report_problem(const char *sha256, const char *problem)
     (void)snprintf(node.unusable.text, sizeof(node.unusable.text), "%s", problem ? sha256 : "");
     node.retry_ms = clock_monotonic_ms() + RETRY_MS;
     if (problem)
-        (void)alarm_activate("federation_bundle_not_applied", nullptr,
+        (void)alarm_activate(ALARM_FEDERATION_BUNDLE_NOT_APPLIED, nullptr,
                              "this node does not run the bundle of its cluster: %s", problem);
     else
-        (void)alarm_deactivate("federation_bundle_not_applied");
+        (void)alarm_deactivate(ALARM_FEDERATION_BUNDLE_NOT_APPLIED);
 }
 
 /* After `join` under another name, the cluster is to have no bundle. */

@@ -10,6 +10,7 @@
 #include "broker/core/hook.h"
 #include "broker/core/node/deletion_guard.h"
 #include "broker/lib/base/alarm.h"
+#include "broker/lib/base/alarm_names.h"
 #include "broker/store/node_state.h"
 #include "cluster/tables/tables.h"
 #include "conf/settings/features/managed.h"
@@ -78,9 +79,9 @@ static void follow_settings(struct broker *b, bool may_write)
 
     declarations_each(b->conf, follow_declaration, &r);
     if (*r.problem)
-        alarm_update("collection_not_as_declared", nullptr, r.problem);
+        alarm_update(ALARM_COLLECTION_NOT_AS_DECLARED, nullptr, r.problem);
     else
-        (void)alarm_deactivate("collection_not_as_declared");
+        (void)alarm_deactivate(ALARM_COLLECTION_NOT_AS_DECLARED);
     settled_version = r.is_settled ? version : UINT64_MAX;
 }
 
