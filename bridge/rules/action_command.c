@@ -119,6 +119,8 @@ static struct command_cause trace_cause(const struct rule_event *event)
     } else if (event->type == EVENT_MESSAGE_PUBLISH && event->message) {
         c.trigger = triggers_describe(event->request, event->message);
         stamp = message_stamp_of(event->message);
+    } else {
+        c.trigger.refusal = TRIGGER_HAS_NO_PUBLISHER;
     }
     /* A message that may come again has a stamp. */
     memcpy(c.id, message_stamp_text(stamp.time_ms ? stamp : message_stamp_new(clock_unix_ms())).text, sizeof(c.id));

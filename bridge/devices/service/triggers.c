@@ -230,7 +230,9 @@ struct trigger triggers_describe(const struct publish_request *r, const struct m
         return t;
     }
     intake_copy_proved_publisher(r, t.publisher, sizeof(t.publisher));
-    if (r && (r->dup || r->again))
+    if (!r || (r->origin != ORIGIN_CLIENT && r->origin != ORIGIN_LINK))
+        t.refusal = TRIGGER_HAS_NO_PUBLISHER;
+    else if (r->dup || r->again)
         t.refusal = "the client has sent the message again, so it may be old, or may have commanded before";
     payload = json_text_read(message_payload(m), 0, nullptr);
     t.is_repeat = is_marked_as_repeat(payload);

@@ -5,6 +5,7 @@ import { act, button, card, choice, createLink, crumbs, facts, field, goTo, h, n
 import { labelOf } from "../labels.js";
 import { loadLocks, lockNotice, lockWithin } from "../locks.js";
 import { reasonOf, statePill, stateWithReason, withVerdicts } from "../verdicts.js";
+import { writeCard } from "./device-write.js";
 import { mergeDevice, putTags, showEditDevice, showNewDevice } from "./new-device.js";
 
 const EVERY_MS = 1000;
@@ -263,16 +264,22 @@ function deviceButtons(place, name) {
 async function showDevice(place, name) {
     const [head, tags] = [h("div"), h("div")];
     const search = h("input", { type: "search" });
+    const writing = h("div");
     let browser;
+    let writable = "";
 
     await loadLocks();
-    place.append(crumbs("devices", "Devices", name), deviceButtons(place, name), head, card("Tags", h("div.bar", {}, field("Search", search)), tags));
+    place.append(crumbs("devices", "Devices", name), deviceButtons(place, name), head, card("Tags", h("div.bar", {}, field("Search", search)), tags), writing);
     if (mayChange() && !lockWithin(`devices.${name}`)) place.append(uploadCard(name));
     return poll(place, EVERY_MS, async () => {
         const [device] = await withVerdicts("device", Promise.all([get(pathOf(name))]));
 
         update(head, factsCard(place, device));
         update(tags, tagTable(device.tags, search.value));
+        const names = device.tags.filter((tag) => tag.writable).map((tag) => tag.name).join("/");
+
+        if (mayChange() && names !== writable) writing.replaceChildren(names && await writeCard(device));
+        writable = names;
         if (browser || !device.can_browse || !mayChange()) return;
         browser = browserCard(name);
         place.append(browser.place);
