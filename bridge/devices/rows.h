@@ -42,6 +42,8 @@
     F(BOOL, batch, "false", NULL, "Whether the readings of a cycle are published as one message.") \
     F(BOOL, local, "false", IS(.applies_in_place = true), "Silences the alarm about readings that no federation link carries.") \
     F(STRINGS, writers, "", IS(.applies_in_place = true), "User names that may send commands.") \
+    F(STRING, life_bit, "", IS(.when = "driver=modbus opcua s7", .applies_in_place = true), "Writable tag that is toggled or counted up while the device is read and its records can be stored.") \
+    F(DURATION, life_bit_period, "1s", IS(.when = "driver=modbus opcua s7", .applies_in_place = true), "Time between two writes of the life bit, in steps of 100 ms.") \
     F(STRINGS, nodes, "", IS(.when = "driver=modbus opcua s7 hart_ip hbm_stream", .applies_in_place = true), "Nodes of a cluster that may read the device. Empty: all.") \
     F(UINT, queue_size, "100", IS(.at_least = 1, .at_most = 1000000), "OPC UA: values of each tag that the server keeps while it cannot send.") \
     F(STRING, security_policy, "Basic256Sha256", IS(.when = "driver=opcua", .one_of = "Basic256Sha256 Aes128_Sha256_RsaOaep Aes256_Sha256_RsaPss Basic256 None"), "Security policy. Basic256 is deprecated.") \

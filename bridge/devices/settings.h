@@ -33,6 +33,7 @@ struct tag_loop {
 struct tag {
     const char *name;
     bool        is_handshake; /* the trigger or the acknowledgement of a record */
+    bool        is_life_bit;  /* so a new value is not published */
     TAG_ROWS(KEY_FIELD)
 };
 
@@ -65,6 +66,7 @@ struct device_settings {
 
     struct record_settings *records;
     uint32_t                record_count;
+    uint32_t                life_bit_index; /* among the tags; `life_bit` is NULL if it is wrong */
 
     struct conf_arena _arena;
 };

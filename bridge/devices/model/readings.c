@@ -42,6 +42,14 @@ static void order_failure(const struct model *m, const struct tag_state *s, stru
         now->reading.ts_ms = later_of(now->reading.ts_ms, s->published.ts_ms);
 }
 
+/* Each value of a life bit would be a stored message. */
+static bool has_changed(const struct tag *t, const struct tag_state *s, const struct reading *now)
+{
+    if (UNLIKELY(t->is_life_bit))
+        return s->last.reading.quality != now->quality || s->last.reading.reason != now->reason;
+    return tag_state_differs(&s->last.reading, s->published.bits, now, t->deadband);
+}
+
 /* The plain form has no "repeat", so its heartbeat is a new reading. */
 static void take_reading(struct model *m, uint32_t tag, struct scaled now, bool is_window)
 {
@@ -68,8 +76,7 @@ static void take_reading(struct model *m, uint32_t tag, struct scaled now, bool 
     if (!s->is_masked && is_failure(&s->last) && r->quality < last->quality)
         tag_state_note_outage(m, s, s->published.ts_ms);
     is_news = !s->has_reading || s->is_masked || is_window || (s->has_gap && r->quality != QUALITY_BAD) ||
-              (is_plain && m->_now_ms >= s->due_ms) ||
-              tag_state_differs(last, s->published.bits, r, m->settings->tags[tag].deadband);
+              (is_plain && m->_now_ms >= s->due_ms) || has_changed(&m->settings->tags[tag], s, r);
     tag_state_keep(m, s, now, false);
     if (UNLIKELY(m->settings->tags[tag].is_handshake))
         m->_output->handshake_read(m, tag, s->has_gap);

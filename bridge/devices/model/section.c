@@ -7,6 +7,7 @@
 #include "bridge/devices/drivers.h"
 #include "bridge/devices/model/forwarding.h"
 #include "bridge/devices/model/record_section.h"
+#include "bridge/devices/model/scaled.h"
 #include "bridge/devices/model/tags_file.h"
 #include "bridge/devices/tag_name.h"
 #include "bridge/devices/writer_name.h"
@@ -329,6 +330,39 @@ static bool proves_user_names(const struct conf *conf)
     return ways > 0;
 }
 
+static const char *life_bit_problem(const struct device_settings *s, const struct tag *t)
+{
+    enum tag_type type;
+
+    if (t == s->tags + s->tag_count)
+        return "is not a valid tag of the device";
+    if (!t->writable)
+        return "lacks writable = true";
+    if (t->is_handshake)
+        return "is the trigger or the acknowledgement of a record";
+    type = s->driver->type_of ? s->driver->type_of(t) : TAG_UNKNOWN;
+    if (t->window_ms || tag_is_scaled(t) || (type > TAG_F64 && type != TAG_UNKNOWN))
+        return "must be a boolean or a number, without a window or scaling";
+    return nullptr;
+}
+
+static void find_life_bit(struct key_reader *r, const struct conf_value *v, struct device_settings *s)
+{
+    const char *problem;
+
+    if (!s->life_bit)
+        return;
+    while (s->life_bit_index < s->tag_count && strcmp(s->tags[s->life_bit_index].name, s->life_bit) != 0)
+        s->life_bit_index++;
+    problem = life_bit_problem(s, &s->tags[s->life_bit_index]);
+    if (problem) {
+        keys_report(r, v, "life_bit", "the tag %.300s %s", s->life_bit, problem);
+        s->life_bit = nullptr;
+    } else {
+        s->tags[s->life_bit_index].is_life_bit = true;
+    }
+}
+
 static void warn_of_denied_commands(const struct key_reader *r, const struct conf_value *v,
                                     const struct device_settings *s)
 {
@@ -492,6 +526,7 @@ static struct device_settings *read_device(struct key_reader *r, const char *nam
         return NULL;
     }
     record_section_read(r, v, s);
+    find_life_bit(r, v, s);
     warn_of_denied_commands(r, v, s);
     warn_of_unknown_links(r, v, s);
     warn_of_unforwarded_tags(r, v, s);

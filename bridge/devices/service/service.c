@@ -259,6 +259,7 @@ static void on_tick(UNUSED evutil_socket_t fd, UNUSED short what, void *worker)
     may_publish = !service.is_closing && ownership_is_current();
     for (size_t i = 0; i < service.count && may_publish; i++)
         tick_device(w, service.devices[i], is_second);
+    life_bits_tick();
     if (is_second && !service.is_closing) {
         commands_tick();
         summary_update(w->now_ms);

@@ -7,6 +7,7 @@
 #include "bridge/devices/model/model.h"
 #include "bridge/devices/service/candidacy.h"
 #include "bridge/devices/service/devices.h"
+#include "bridge/devices/service/life_bit.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/table.h"
 
@@ -33,6 +34,7 @@ struct live_device {
     uint64_t                epoch;   /* of this node's ownership */
     struct candidacy        candidacy;
     uint32_t                unstored; /* in a cluster: its cycles and ticks whose messages wait for the log */
+    struct life_bit         life_bit;
     struct digests          digests;
     struct device_settings *settings;
     struct model           *model;
