@@ -4,10 +4,11 @@ The PLCs are pymodbus and node-opcua. They count each write, and make the next p
 through every node and the cloud, and are sent again through the others. The run fails if:
 
 - a command is written twice, or its answer does not tell the truth;
+- a recipe's flag is set before all its values are written, or another write comes between them;
 - an acknowledged part does not reach the cloud with its values, or two copies have different IDs;
 - the stream _parts of the cloud or of the gateways lacks a part;
 - the cloud's "complete until" passes a part that has not arrived;
-- the line stands still although two nodes run.
+- the line stands still although two nodes run, or a life bit does.
 
 With --impatient, Snap7 is a third PLC. All give up a part after 2 s and reset their counters, and pymodbus sometimes answers "busy".
 Each part must then have a record with its own values, or a marked one, or be reported by the next record.
@@ -37,7 +38,7 @@ from support.faults.partition import SplittableCluster
 from support.mqtt.mqtt_raw import Client, Closed, Silence
 from support.nodes.broker import BrokerFailed
 from support.nodes.ctl import ask, ok
-from support.nodes.devices import command
+from support.nodes.devices import command, recipe
 from support.nodes.edge import mqtt
 from support.nodes.fleet import Fleet, GatewayNode, join, passwords
 from support.servers.modbus import Relay
@@ -47,13 +48,15 @@ KINDS = ("kill", "partition", "stop", "freeze")
 SITE = "plant/basel"
 PATIENCE_S = 120
 PAUSE_S = 0.1    # between the parts of a PLC, and the commands of a sender
+RECIPE_SIZE = 12
 
 
 class Commands:
-    """Each has a value of its own, which is also its ID."""
+    """Each has a value of its own, which is also its ID. A quarter are recipes, which give that value to every parameter."""
 
-    def __init__(self, devices: list[str], seed: int) -> None:
-        self.devices, self.random = devices, random.Random(seed)
+    def __init__(self, plcs: dict[str, PartStation], seed: int) -> None:
+        self.plcs, self.random = plcs, random.Random(seed)
+        self.recipes: set[int] = set()
         self.sent: dict[int, tuple[str, bytes]] = {}
         self.acknowledged: set[int] = set()
         self._values, self._ends = itertools.count(1), threading.Event()
@@ -61,8 +64,10 @@ class Commands:
     def _choose(self) -> int:
         if self.sent and self.random.random() < 0.5:
             return self.random.choice(list(self.sent)[-8:])
-        value = next(self._values)
-        self.sent[value] = self.random.choice(self.devices), command(str(value), "setpoint", value)
+        value, device = next(self._values), self.random.choice(list(self.plcs))
+        if value % 4 == 0:
+            self.recipes.add(value)
+        self.sent[value] = device, recipe(str(value), self.plcs[device].recipe(value)) if value in self.recipes else command(str(value), "setpoint", value)
         return value
 
     def _send(self, broker: Any) -> None:
@@ -102,6 +107,23 @@ def kept_parts(broker: Any, device: str) -> set[tuple[str, int]]:
         cursor = ["--cursor", page["meta"]["cursor"]]
 
 
+def written_recipes(plc: PartStation) -> dict[int, int]:
+    """For each recipe that has reached a parameter, the number of its writes."""
+    runs: list[list[tuple[str, int]]] = [[]]
+    for tag, value, _ in plc.all_writes():
+        if (tag, value) == ("valid", False) or tag not in ("valid", *plc.parameters):
+            runs.append([])
+        if tag in ("valid", *plc.parameters):
+            runs[-1].append((tag, value))
+    lengths: dict[int, int] = {}
+    for run in (run for run in runs if run not in ([], [("valid", False)])):
+        value = run[min(1, len(run) - 1)][1]
+        assert run == plc.recipe(value)[:len(run)], f"these writes are not the beginning of one recipe: {run}"
+        assert value not in lengths, f"recipe {value} was written twice"
+        lengths[value] = len(run)
+    return lengths
+
+
 class Ledger:
     """What has reached the cloud, against what the PLCs have seen."""
 
@@ -110,6 +132,7 @@ class Ledger:
         self.records: dict[str, dict[int, list[dict[str, Any]]]] = {name: defaultdict(list) for name in plcs}
         self.arrivals: dict[str, list[dict[str, Any]]] = {name: [] for name in plcs}
         self.results: dict[int, set[str]] = defaultdict(set)
+        self.written: dict[int, set[int | None]] = defaultdict(set)    # as the answers to a recipe have it
         self.complete_until_ms = 0
         self._counts: list[tuple[float, dict[str, int]]] = []    # of acknowledged parts, and when they were taken
         self._reader = mqtt(fleet.cloud.port(), "ledger", keepalive=0)
@@ -125,6 +148,7 @@ class Ledger:
             payload = json.loads(m.payload)
             if m.topic.endswith("/cmd_resp"):
                 self.results[int(payload["id"])].add(payload["result"])
+                self.written[int(payload["id"])].add(payload.get("written"))
             else:
                 self.records[m.topic.split("/")[2]][payload["values"]["serial"]].append(payload)
                 self.arrivals[m.topic.split("/")[2]].append(payload)
@@ -148,8 +172,9 @@ class Ledger:
 
     def await_parts(self) -> None:
         """The acknowledgement of the first may have been on its way."""
-        before = self.counts()
+        before, beats = self.counts(), {name: len(plc.writes("alive")) for name, plc in self.plcs.items()}
         self.wait(lambda: all(count >= before[name] + 3 for name, count in self.counts().items()))
+        self.wait(lambda: all(set(plc.writes("alive")[beats[name]:]) == {0, 1} for name, plc in self.plcs.items()))
 
     def await_complete(self) -> None:
         now_ms = time.time() * 1000
@@ -193,11 +218,31 @@ class Ledger:
         writes = Counter((name, value) for name, plc in self.plcs.items() for value in plc.writes())
         assert [write for write, count in writes.items() if count > 1] == [], "commands were written twice"
         assert set(writes) <= {(device, value) for value, (device, _) in commands.sent.items()}
-        for value, results in self.results.items():
+        for value, results in ((value, results) for value, results in self.results.items() if value not in commands.recipes):
             is_written = (commands.sent[value][0], value) in writes
             truthful = [{"unknown"}, {"ok"}] if is_written else [{"unknown"}, {"offline"}, {"expired"}]
             assert results in truthful, f"command {value} has the results {results}; written: {is_written}"
         assert all({"ok"} in (self.results.get(value) for value in plc.writes()) for plc in self.plcs.values())
+
+    def check_recipes(self, commands: Commands) -> None:
+        whole = RECIPE_SIZE + 2
+        for name, plc in self.plcs.items():
+            lengths, sent = written_recipes(plc), {value for value in commands.recipes if commands.sent[value][0] == name}
+            assert set(lengths) <= sent, name
+            assert whole in lengths.values(), name
+            for value in sent & set(self.results):
+                story = f"recipe {value} has {self.results[value]} with written {self.written[value]}, and {lengths.get(value, 0)} writes"
+                assert len(self.results[value]) == len(self.written[value]) == 1, story
+                (result,), (written,) = self.results[value], self.written[value]
+                most = lengths.get(value, 1)    # a flag that was cleared does not show its recipe
+                if result == "unknown":
+                    assert (written or 0) <= most, story
+                else:
+                    assert written in ({most} if value in lengths else {0, 1}), story
+                    assert result in (("ok",) if written == whole else ("offline", "expired")), story
+            beats_s = [write.unix_s for write in plc.all_writes() if write.tag == "alive"]
+            print(f"{name}: {len(lengths)} recipes, {sum(n < whole for n in lengths.values())} cut short; "
+                  f"the life bit paused for at most {max(b - a for a, b in itertools.pairwise(beats_s)):.1f} s")
 
     def summary(self) -> str:
         repeats = sum(len(copies) - 1 for parts in self.records.values() for copies in parts.values())
@@ -227,6 +272,12 @@ def fault(kind: str, plant: SplittableCluster, node: Any) -> Iterator[None]:
         end()
 
 
+def await_recipe(plc: PartStation) -> None:
+    """Returns as soon as the next one begins, so that a fault may cut it short."""
+    before = len(plc.writes("valid"))
+    eventually(lambda: 0 in plc.writes("valid")[before:], PATIENCE_S, pause=0.002)
+
+
 def inflict_faults(count: int, seed: int, plant: SplittableCluster, ledger: Ledger) -> None:
     """The first of each kind lasts until the line runs again. Of the rest, a third end at some moment of the failover."""
     dice, pauses_s = random.Random(seed), defaultdict(list)
@@ -236,6 +287,7 @@ def inflict_faults(count: int, seed: int, plant: SplittableCluster, ledger: Ledg
         node = eventually(lambda device=device: owner_of(plant, device), PATIENCE_S, pause=0.2)
         parts_before = ledger.counts()[device]
         print(f"{time.strftime('%T')} {number + 1}: {kind} n{plant.nodes.index(node) + 1}, which reads {device}", flush=True)
+        await_recipe(ledger.plcs[device])
         with fault(kind, plant, node):
             if lasts_s is None:
                 ledger.await_parts()
@@ -249,25 +301,27 @@ def inflict_faults(count: int, seed: int, plant: SplittableCluster, ledger: Ledg
 
 
 def answer_busy(relay: Relay, seed: int) -> None:
-    """To 3 % of the reads that are no polls, which read all six registers. A value whose poll was bad is not read again."""
+    """To 3 % of the reads that are no polls, which read all registers. A value whose poll was bad is not read again."""
     dice = random.Random(seed)
     relay.refuses = lambda request: 6 * (request.function == 3 and request.count < 6 and dice.random() < 0.03)
 
 
 def run(faults: int, seed: int, impatient: bool = False) -> None:
     with ExitStack() as stack:
-        plcs: dict[str, PartStation] = {"press": stack.enter_context(ModbusStation()), "lathe": stack.enter_context(OpcUaStation())}
+        plcs: dict[str, PartStation] = {"press": stack.enter_context(ModbusStation(recipe_size=RECIPE_SIZE)),
+                                        "lathe": stack.enter_context(OpcUaStation(recipe_size=RECIPE_SIZE))}
         ports = {}
         if impatient:
-            plcs["saw"] = stack.enter_context(S7Station())
+            plcs["saw"] = stack.enter_context(S7Station(recipe_size=RECIPE_SIZE))
             relay = stack.enter_context(Relay(plcs["press"].port))
             answer_busy(relay, seed)
             ports["press"] = relay.port
         fleet = stack.enter_context(Fleet('federation.accept.down = ["plant/${site}/+/cmd"]\nmqtt.max_mqueue_len = 100000\n'))
-        conf = "".join(plc.device(name, f"{SITE}/{name}", 'writers = [scada, "link:cloud"]', ports.get(name)) for name, plc in plcs.items())
+        settings = 'writers = [scada, "link:cloud"], life_bit = alive, life_bit_period = 200ms'
+        conf = "".join(plc.device(name, f"{SITE}/{name}", settings, ports.get(name)) for name, plc in plcs.items())
         conf += passwords(scada="pw") + fleet.own_link("basel", "2s") + f'federation.links.cloud.down = [{{ topic = "{SITE}/+/cmd" }}]\n'
         plant = stack.enter_context(SplittableCluster(3, conf, make=make_node))
-        ledger, commands = Ledger(fleet, plcs), Commands(list(plcs), seed)
+        ledger, commands = Ledger(fleet, plcs), Commands(plcs, seed)
         join(plant.nodes[0], fleet.invite("basel")).check_returncode()
         fleet.await_connected("basel")
         for plc in plcs.values():
@@ -289,6 +343,7 @@ def run(faults: int, seed: int, impatient: bool = False) -> None:
         (ledger.check_impatient_parts if impatient else ledger.check_parts)()
         ledger.check_streams(plant.nodes[0], not impatient)
         ledger.check_commands(commands)
+        ledger.check_recipes(commands)
 
 
 if __name__ == "__main__":
