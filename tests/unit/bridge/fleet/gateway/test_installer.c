@@ -52,7 +52,7 @@ static void test_only_a_signed_newer_release_for_this_site_is_accepted(void **st
         offer = fleet_release_sign(&r, key);
         if (cases[n].is_unsigned)
             assert_int_equal(json_object_del(offer, "signature"), 0);
-        set_change(&i, json_pack("{s:[o]}", "offers", offer));
+        fleet_installer_set_change(&i, json_pack("{s:[o]}", "offers", offer));
         assert_int_equal(is_acceptable(&i, &s), cases[n].refusal == NULL);
         if (cases[n].refusal)
             assert_non_null(strstr(i.reason, cases[n].refusal));
@@ -86,7 +86,7 @@ static void test_labels_and_variables_open_only_what_the_operator_and_a_signatur
     for (size_t n = 0; n < ARRAY_LEN(cases); n++) {
         struct fleet_installer i = { .state = json_of("{'layers': [{'target': 'all', 'opens': 'tcp:plc'}]}") };
 
-        set_change(&i, json_of(cases[n].change));
+        fleet_installer_set_change(&i, json_of(cases[n].change));
         assert_string_equal(i.opens, cases[n].opens);
         assert_string_equal(i.closes, cases[n].closes);
         json_decref(i.change);
