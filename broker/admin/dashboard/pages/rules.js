@@ -1,6 +1,6 @@
 // rules.js - the list of rules, and the flow from topics through a rule to its actions.
 import { api, get } from "../api.js";
-import { breakable, button, card, createLink, destroyButton, duration, h, number, pill, table } from "../dom.js";
+import { breakable, button, card, createLink, destroyButton, duration, h, number, pill } from "../dom.js";
 import { loadLocks, lockWithin } from "../locks.js";
 import { longTable } from "../lists.js";
 import { perSecond, ruleRate } from "../rates.js";
