@@ -171,8 +171,8 @@ def test_the_dashboard_plots_a_curve_and_downloads_it_with_text_as_text(broker):
     rows = list(csv.DictReader(io.StringIO(seen.pop("csv").removeprefix("\ufeff"))))
     assert re.fullmatch(r"curves/4713, key 4713, .*, incomplete: late", seen.pop("title"))
     assert (seen.pop("newest"), seen.pop("legend")) == ([12.0047, 12.0034], "payload.torque 12.0034peak 12.0047")
-    assert seen == {"errors": [], "chosen": [8, 9], "peaks": [3, 9], "curve": [1.5, -3], "dots": [2, 2], "rows": ["curves/4711"], "markup": 0,
-                    "choices": ["payload.torque", "payload.steps.a", "payload.peak", "payload.<i>n</i>"]}
+    assert seen == {"errors": [], "chosen": [8, 9], "peaks": [3, 9], "curve": [1.5, None, -3], "dots": [2, 0, 2], "rows": ["curves/4711"], "markup": 0,
+                    "kept": "payload.peak", "choices": ["payload.torque", "payload.steps.a", "payload.peak", "payload.<i>n</i>", "payload.id"]}
     assert [(r["key"], r["position"], r["payload.torque"], r["payload.steps.a"]) for r in rows] == [
         ("4711", "1", "1.5", "7"), ("4711", "2", "", ""), ("4711", "3", "-3", "")]
     assert (rows[2]["payload.note"], rows[2]["payload.id"], rows[2]["payload.pad"]) == ("'" + part["note"], str(part["id"]), part["pad"])

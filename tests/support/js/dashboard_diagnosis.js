@@ -27,7 +27,7 @@ run(async () => {
   seen.attention = await page.locator('.attention li').allInnerTexts()
   await page.locator('button.part.bad', { hasText: '1 waiting' }).click()
   await plotted(page)
-  seen.picture = await page.locator('.picture .column').allInnerTexts()
+  seen.picture = await page.evaluate(() => [...document.querySelectorAll('.picture .column')].map((column) => column.innerText)) // in one step: a poll replaces them
   await check('overview')
   await page.getByRole('link', { name: 'See the reasons' }).click()
   await page.getByRole('heading', { name: 'Refusals and drops', level: 1 }).waitFor()
