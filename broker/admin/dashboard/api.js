@@ -43,6 +43,10 @@ export class ApiError extends Error {
     }
 }
 
+// The user has answered a question with no. act() shows nothing for it.
+export class Declined extends Error {}
+
+let dryRuns = [];    // patterns of the requests that the server can try, such as "PUT /rules/r1"
 let built = null;    // "GET /clients"; null: not known
 
 export const session = {
@@ -65,12 +69,21 @@ let answers = 0;    // so far, to any request
 let probe = null;
 
 let tags = new Map();    // path → ETag of what the current action has read
+let doubts = [];    // of the page, for the question before the current action's next change
+let agreed = new Set();    // the requests and sentences that the user has confirmed in the current action
 let missing = { atMs: -1 };
 let importWarnings = "";
 
 // From here on, a change of a path is sent with If-Match if that path has been read.
 export function beginAction() {
     tags = new Map();
+    doubts = [];
+    agreed = new Set();
+}
+
+// Adds sentences to the question before the next change.
+export function askWithNextChange(sentences) {
+    doubts = sentences;
 }
 
 // The nodes that an answer last had to do without, and when.
@@ -140,7 +153,7 @@ async function exchange(method, path, body, type) {
     }
 }
 
-export async function api(method, path, body, type = "application/json") {
+async function request(method, path, body, type = "application/json") {
     const [answer, text] = await exchange(method, path, body === undefined || body instanceof FormData || type !== "application/json" ? body : JSON.stringify(body), type);
 
     if (answer.headers.has("X-Missing-Nodes")) missing = { nodes: answer.headers.get("X-Missing-Nodes"), atMs: Date.now() };
@@ -155,15 +168,46 @@ export async function api(method, path, body, type = "application/json") {
         throw new ApiError(401, content.code, method === "GET" ? "Your login has ended. Log in again." : "Your login has expired, and nothing was changed. Log in, and try again.");
     }
     if (answer.status === 412) throw new ApiError(412, content.code, "Somebody else has just changed this, so nothing was saved. Try again.");
-    throw new ApiError(answer.status, content.code ?? answer.status, explained(content) ?? (content || answer.statusText));
+    throw Object.assign(new ApiError(answer.status, content.code ?? answer.status, explained(content) ?? (content || answer.statusText)), { field: /^(\w+): /.exec(content.message)?.[1] });
+}
+
+// What the server says that this request would delete, break or open, as sentences. It throws if the request would be refused.
+export async function consequencesOf(method, path, body, type = undefined) {
+    return (await request(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body, type)).consequences;
+}
+
+// Asks the question, followed by the consequences that the server names for this request. { ifAny } is asked only if there are some.
+export async function isConfirmed(question, method, path, body) {
+    const sentences = await consequencesOf(method, path, body);
+    const isAgreed = (question.ifAny && sentences.length === 0) || confirm([question.ifAny ?? question, ...sentences].join(" "));
+
+    if (isAgreed) agreed.add(`${method} ${path}`);
+    return isAgreed;
+}
+
+async function askBeforeHarm(method, path, body, type) {
+    const isTried = !agreed.has(`${method} ${path}`) && dryRuns.some((pattern) => pattern.test(`${method} ${resourceOf(path)}`));
+    const sentences = [...doubts.splice(0), ...isTried ? await consequencesOf(method, path, body, type) : []].filter((text) => !agreed.has(text));
+
+    if (sentences.length && !confirm([...sentences, method === "DELETE" ? "Delete?" : "Save?"].join("\n\n"))) throw new Declined();
+    for (const text of sentences) agreed.add(text);
+}
+
+// These answers are results, which their pages show with their warnings.
+const SHOWN_BY_PAGE = /^\/(rule_test|devices_import|admit|data\/)/;
+
+// A change goes one way: the server tries it, the user confirms any consequences, it is sent, and new warnings are shown.
+export async function api(method, path, body, type = undefined) {
+    if (method === "GET" || SHOWN_BY_PAGE.test(path)) return request(method, path, body, type);
+    await askBeforeHarm(method, path, body, type);
+    const answer = await request(method, path, body, type);
+    const warnings = (answer?.warnings ?? []).filter((text) => ![...agreed].some((seen) => seen.toLowerCase().includes(text.toLowerCase())));
+
+    if (warnings.length) alert(["Saved, with these warnings:", ...warnings].join("\n\n"));
+    return answer;
 }
 
 export const get = (path, query) => api("GET", path + (query ? `?${new URLSearchParams(query)}` : ""));
-
-// What the server says that this request would delete, replace or open, as sentences.
-export async function consequencesOf(method, path, body) {
-    return (await api(method, `${path}${path.includes("?") ? "&" : "?"}dry_run=true`, body)).consequences;
-}
 
 // Saves an answer as a file. A plain link would not carry the token.
 export async function download(path, filename) {
@@ -186,6 +230,7 @@ export async function learn() {
 
     sessionStorage.setItem("role", me.role);
     built = new Set(me.routes);
+    dryRuns = (me.dry_runs ?? []).map((route) => new RegExp(`^${route.replace(/\{\w+\}/g, "[^/]+")}$`));
     if (me.backend === "oidc") built.delete("POST /users/{username}/change_pwd");
 }
 

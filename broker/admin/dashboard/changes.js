@@ -31,25 +31,35 @@ function conflicts(seen, latest, before, after, keys = []) {
 }
 
 function shownValue(value) {
-    if (Array.isArray(value)) return value.map((item) => `\n    ${shownValue(item)}`).join("") || "(none)";
+    if (Array.isArray(value)) return value.map(shownValue).join("\n") || "(none)";
     if (value?.permission) return `${ruleText(value)} ${limitsOf(value)}`.trim();
     return typeof value === "string" ? value : JSON.stringify(value) ?? "(deleted)";
 }
 
-// Returns check(latest, before, after) for a form that began with `value`. It throws the first time that a save would replace
-// somebody else's change, and shows that change. saved(latest) takes note of the form's own.
+const valueAt = (object, keys) => keys.reduce((at, key) => at?.[key], object);
+
+// For a form that began with `value`. check(latest, before, after) throws while a save would replace somebody else's change, until
+// the user overrules it. It returns what to compare `after` with: `before`, with the fields in conflict as they are stored. So such a
+// field is sent also if the user has put its first value back. saved(latest) takes note of the form's own change.
 export function conflictGuard(value) {
     let seen = value;
+    let contested = [];    // the keys of fields
 
     return {
-        saved(latest) { seen = latest; },
+        saved(latest) {
+            seen = latest;
+            contested = [];
+        },
         check(latest, before, after) {
-            const found = conflicts(seen, latest, before, after);
+            const base = contested.reduce((all, keys) => withValue(all, keys, valueAt(latest, keys)), before);
+            const found = conflicts(seen, latest, base, after);
 
-            if (found.length === 0) return;
-            seen = found.reduce((all, [keys, theirs]) => withValue(all, keys, theirs), seen);
-            throw new Error(["Somebody else has changed this since you opened it, so nothing was saved. It is now:",
-                ...found.map(([keys, theirs]) => `${keys.join(".")} = ${shownValue(theirs)}`), "Add their change to yours, and save again. That replaces what is shown here."].join("\n"));
+            if (found.length === 0) return base;
+            contested.push(...found.map(([keys]) => keys));
+            throw Object.assign(new Error("Somebody else has changed this since you opened it, so nothing was saved. Choose a version, or add their change to yours first."), {
+                versions: found.map(([keys, theirs]) => ({ name: keys.join("."), theirs: shownValue(theirs), mine: shownValue(valueAt(after, keys)) })),
+                overrule() { seen = found.reduce((all, [keys, theirs]) => withValue(all, keys, theirs), seen); },
+            });
         },
     };
 }

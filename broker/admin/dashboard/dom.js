@@ -1,5 +1,7 @@
 // dom.js - elements from code. What clients named themselves gets into the page as text only, never as HTML.
-import { api, beginAction, consequencesOf, mayChange } from "./api.js";
+import { Declined, api, beginAction, isConfirmed, mayChange } from "./api.js";
+
+export { isConfirmed };
 
 export function h(tag, attributes = {}, ...children) {
     const [name, ...classes] = tag.split(".");
@@ -81,13 +83,49 @@ let actions = 0;    // that are running
 
 export const isActing = () => actions > 0;
 
+// Both versions of each field, and the two ways on. Saving again is neither of them.
+function conflictBox(conflict, form) {
+    const version = (text) => h("span.version", {}, text);
+
+    return h("div.problem", { role: "alert" }, conflict.message,
+        table([["Setting", (v) => v.name], ["Their version", (v) => version(v.theirs)], ["Your version", (v) => version(v.mine)]], conflict.versions),
+        h("div.bar", {}, h("button.danger", { type: "button", onclick() {
+            conflict.overrule();
+            form.requestSubmit();
+        } }, "Save my version"), h("button", { type: "button", onclick() {
+            form.reset();
+            again();
+        } }, "Keep their version")));
+}
+
+// In a form that is not made from a schema, a refusal that names a field marks it, and stands below that form.
+function showFailure(place, form, error) {
+    const box = error.versions ? conflictBox(error, form) : problem(error);
+    const input = error.field && form.elements?.namedItem(error.field);
+
+    if (input?.closest?.("label.field") && form !== place) {
+        box.classList.add("refusal");
+        form.after(box);
+        input.setAttribute("aria-invalid", "true");
+        input.focus();
+        return;
+    }
+    place.prepend(box);
+    if (!place.querySelector("[aria-invalid]")) box.scrollIntoView({ block: "nearest" });
+}
+
+function clearFailure(place) {
+    for (const input of place.querySelectorAll("label.field > [aria-invalid]")) input.removeAttribute("aria-invalid");
+    for (const box of place.querySelectorAll(":scope > .problem, .refusal")) box.remove();
+}
+
 // Runs a handler, shows what went wrong above `place`, and keeps the button from being pressed twice.
 export function act(place, run) {
     return async (event) => {
         event.preventDefault();
         const button = event.submitter ?? event.currentTarget;
 
-        place.querySelector(":scope > .problem")?.remove();
+        clearFailure(place);
         if (button.ariaDisabled === "true") return;
         button.ariaDisabled = "true";    // `disabled` would drop the keyboard focus
         actions++;
@@ -95,8 +133,7 @@ export function act(place, run) {
         try {
             await run(event);
         } catch (error) {
-            place.prepend(problem(error));
-            if (!place.querySelector("[aria-invalid]")) place.firstElementChild.scrollIntoView({ block: "nearest" });
+            if (!(error instanceof Declined)) showFailure(place, event.target, error);
         }
         actions--;
         button.ariaDisabled = null;
@@ -115,13 +152,6 @@ export function button(place, text, run, { kind = "", sure } = {}) {
         await run();
         again();
     }) }, text);
-}
-
-// Asks the question, followed by the consequences that the server names for this request. { ifAny } is asked only if there are some.
-export async function isConfirmed(question, method, path, body) {
-    const sentences = await consequencesOf(method, path, body);
-
-    return (question.ifAny && sentences.length === 0) || confirm([question.ifAny ?? question, ...sentences].join(" "));
 }
 
 // A button for a destructive request. `next` is the page that follows it; by default the same.

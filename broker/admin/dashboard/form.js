@@ -1,6 +1,6 @@
 // form.js - the form for anything that has a JSON Schema, with a second tab for JSON or HOCON. fields.js makes the inputs.
 import { appliesAt } from "./alternatives.js";
-import { api, get, mayChange } from "./api.js";
+import { api, askWithNextChange, get, mayChange } from "./api.js";
 import { conflictGuard, consequences, withChanges } from "./changes.js";
 import { act, field, h } from "./dom.js";
 import { isObject, sectionControl } from "./fields.js";
@@ -87,7 +87,7 @@ function awaiting(occasion, schema, before, after) {
 // save(value)     stores it; without it the form is read-only
 // reload()        if given, reads the value again. save() gets it with the changed fields, so that what others have changed stays.
 //                 A field that both have changed is shown first
-// warn(value)     if given, returns or promises sentences to confirm before saving
+// warn(value, latest)  if given, returns or promises sentences to confirm with the server's consequences; `latest` is of reload()
 // test(value)     if given, tries it without storing, and returns { checked: sentences, is_doubtful }
 // configKey       its key in the configuration; what the file or the environment fixes there is read-only
 // manual          its place in the manual; by default that of configKey
@@ -126,7 +126,7 @@ export function schemaForm({ schema, value = {}, first, save, reload, warn, test
         tabs.forEach((tab, i) => tab.setAttribute("aria-pressed", String(i === index)));
     }
 
-    // run() returns what to tell the user, or "" if the user has cancelled.
+    // run() returns what to tell the user.
     const attempt = (run, then) => act(form, async () => {
         status.textContent = "";
         status.className = "done";
@@ -139,23 +139,22 @@ export function schemaForm({ schema, value = {}, first, save, reload, warn, test
             showReasons(form, error)[0]?.querySelector("input, select, textarea")?.focus();
             throw error;
         }
-        if (status.textContent) await then?.();
+        await then?.();
     });
 
     form.addEventListener("submit", attempt(async () => {
         const current = await read();
         const pending = Object.entries(PENDING).map(([occasion, text]) => [text, awaiting(occasion, schema, value, current).join(", ")]);
-        const warnings = [...consequences(schema, configKey, lastSaved, current), ...await warn?.(current) ?? []];
-
-        if (warnings.length && !confirm([...warnings, "Save?"].join("\n\n"))) return "";
         const latest = reload && await reload();
+        const base = reload ? others.check(latest, lastSaved, current) : lastSaved;
+        const wanted = reload ? withChanges(latest, base, current) : current;
 
-        if (reload) others.check(latest, lastSaved, current);
-        saved = await save(reload ? withChanges(latest, lastSaved, current) : current);
+        askWithNextChange([...consequences(schema, configKey, base, current), ...await warn?.(wanted, latest) ?? []]);
+        saved = await save(wanted);
         lastSaved = current;
         markSaved(form);
         if (reload) others.saved(await reload().catch(() => current));    // as the server writes it, with hidden secrets
-        return ["Saved.", ...(saved?.warnings ?? []).map((text) => `Warning: ${text}.`), ...pending.filter(([, labels]) => labels).map(([text, labels]) => `${text}: ${labels}.`)].join(" ");
+        return ["Saved.", ...pending.filter(([, labels]) => labels).map(([text, labels]) => `${text}: ${labels}.`)].join(" ");
     }, () => done?.(saved)));
     form.append(h("div.tabs", {}, tabs, manual ? manualLink(manual, "These settings in the manual") : ""), body, isEditable ? h("div.bar.middle.submit", {}, h("button.main", {}, saveText),
         test && h("button", { type: "button", onclick: attempt(async () => {

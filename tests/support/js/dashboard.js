@@ -149,7 +149,7 @@ run(async () => {
   await page.getByText('Saved.').waitFor()
   await page.getByRole('button', { name: 'JSON or HOCON' }).click()
   await page.getByLabel('Settings as text').fill('max_topic_alias = 78')
-  await Promise.all([page.waitForResponse((r) => r.request().method() === 'PUT'), page.getByRole('button', { name: 'Save' }).click()])
+  await Promise.all([page.waitForResponse((r) => r.request().method() === 'PUT' && !r.url().includes('dry_run')), page.getByRole('button', { name: 'Save' }).click()])
   await page.getByLabel('Section').selectOption('All settings as HOCON')
   await page.getByLabel('Settings to change').fill('mqtt.max_inflight = many')
   await page.getByRole('button', { name: 'Apply' }).click()

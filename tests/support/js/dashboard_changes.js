@@ -9,7 +9,7 @@ run(async () => {
   const { browser, page, errors } = await open()
   const questions = []
   const press = (name) => page.getByRole('button', { name, exact: true }).click()
-  const save = () => Promise.all([page.waitForResponse((r) => r.request().method() === 'PUT'), press('Save')])
+  const save = () => Promise.all([page.waitForResponse((r) => r.request().method() === 'PUT' && !r.url().includes('dry_run')), press('Save')])
   const decline = (name) => Promise.all([page.waitForEvent('dialog'), press(name)])
   const put = async (path, data) => assert((await page.request.put(`${url}api/v5${path}`, { data, headers: { authorization } })).ok())
   const setting = (name) => page.locator(`[data-name=${name}]`).locator('input, select').first()

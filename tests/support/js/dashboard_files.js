@@ -23,7 +23,7 @@ run(async () => {
   const declared = await upload.locator('td[data-label="Declared size"]').textContent()
 
   await page.getByLabel('Max files').fill('77')
-  await Promise.all([page.waitForResponse((r) => r.request().method() === 'PUT'), page.getByRole('button', { name: 'Save' }).click()])
+  await Promise.all([page.waitForResponse((r) => r.request().method() === 'PUT' && !r.url().includes('dry_run')), page.getByRole('button', { name: 'Save' }).click()])
   await upload.getByRole('button', { name: 'Discard' }).click()
   await page.getByText('No upload is unfinished.').waitFor()
   console.log(JSON.stringify({ findings: errors, names, content, declared }))

@@ -58,8 +58,7 @@ async function rightsForm(place, back, it, { roles, scopesPath, reload, save, mo
     form.addEventListener("submit", act(place, async () => {
         const latest = await reload();
 
-        others.check(latest, before, read());
-        await save(withChanges({}, before, read()), latest);
+        await save(withChanges({}, others.check(latest, before, read()), read()), latest);
         goTo(back);
     }));
     return form;

@@ -1,6 +1,6 @@
 // authorization.js - sources of access rules, roles, and the explanation of a decision.
 import { RULE_LIST, limitsOf, openingWarnings, ruleText, rulesOfRoles, shadowMark, shadowOf, shadowWarnings, withDefaults } from "../access-rules.js";
-import { api, consequencesOf, get, has, mayChange } from "../api.js";
+import { api, get, has, mayChange } from "../api.js";
 import { act, button, card, choice, createLink, crumbs, destroyButton, field, goTo, h, pill, submit, table, values } from "../dom.js";
 import { isObject, uploadedPem } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas } from "../form.js";
@@ -48,15 +48,8 @@ async function explain() {
 const rulesPath = (who, name) => `${BUILT_IN}/${OWNERS[who]}${who === "everybody" ? "" : `/${encodeURIComponent(name)}`}`;
 const readRules = (who, name) => get(rulesPath(who, name)).then(({ rules }) => rules, (error) => { if (error.status !== 404) throw error; });
 
-// The server warns of denials that an earlier allow hides.
-async function saveAndWarn(method, path, body) {
-    const { warnings = [] } = await api(method, path, body);
-
-    if (warnings.length) alert(["Saved, with these warnings:", ...warnings].join("\n\n"));
-}
-
 function writeRules(who, name, rules) {
-    return rules.length === 0 ? api("DELETE", rulesPath(who, name)) : saveAndWarn(who === "everybody" ? "POST" : "PUT", rulesPath(who, name), { rules });
+    return rules.length === 0 ? api("DELETE", rulesPath(who, name)) : api(who === "everybody" ? "POST" : "PUT", rulesPath(who, name), { rules });
 }
 
 const readRoleRules = async (who, name) => rulesOfRoles((await get("/authorization/settings")).roles ?? {}, NAME_KEYS[who], name);
@@ -73,7 +66,7 @@ async function addRule({ who, name, ...rule }) {
     const ofRoles = await readRoleRules(who, name);
 
     if (shadowOf(rules, rules.length - 1, ofRoles) && !confirm(`${shadowWarnings(rules, ofRoles).at(-1)} Add it here all the same?`)) return false;
-    return before ? writeRules(who, name, rules) : saveAndWarn("POST", `${BUILT_IN}/${OWNERS[who]}`, [{ [NAME_KEYS[who]]: name, rules }]);
+    return before ? writeRules(who, name, rules) : api("POST", `${BUILT_IN}/${OWNERS[who]}`, [{ [NAME_KEYS[who]]: name, rules }]);
 }
 
 // The list is read again, so that rules which were added meanwhile stay.
@@ -93,7 +86,7 @@ async function editRules(place, who, name) {
 
     place.append(crumbs("access", "Authorization", `Rules of ${who} ${name}`), schemaForm({
         schema: { properties: { rules: RULE_LIST } }, value, reload, manual: placeOfSetting("authorization"), done: () => goTo("access"),
-        warn: async ({ rules }) => [...shadowWarnings(withDefaults(rules), await readRoleRules(who, name)), ...await openingsOf(who, name, value.rules, withDefaults(rules))],
+        warn: async ({ rules }, latest) => [...shadowWarnings(withDefaults(rules), await readRoleRules(who, name)), ...await openingsOf(who, name, latest.rules, withDefaults(rules))],
         save: ({ rules }) => writeRules(who, name, withDefaults(rules)),
     }));
 }
@@ -129,7 +122,7 @@ async function editSource(place, type) {
     const existing = type && await get(`/authorization/sources/${encodeURIComponent(type)}`);
     const formOf = (kind) => schemaForm({
         schema: schemaOfBackend(schema, [kind], SOURCES[kind]?.[1] ?? []), first: SOURCES[kind]?.[1], value: existing || { type: kind, ...presetOf(kind) }, saveText: type ? "Save" : "Create",
-        save: (settings) => type ? saveAndWarn("PUT", `/authorization/sources/${encodeURIComponent(type)}?replace=true`, settings) : saveAndWarn("POST", "/authorization/sources", settings),
+        save: (settings) => type ? api("PUT", `/authorization/sources/${encodeURIComponent(type)}?replace=true`, settings) : api("POST", "/authorization/sources", settings),
         reload: type && (() => get(`/authorization/sources/${encodeURIComponent(type)}`)), warn: ({ rules }) => type === "file" && rules !== existing.rules ? [FILE_STORED] : [],
         configKey: "authorization.sources", done: () => goTo("access"),
     });
@@ -173,9 +166,8 @@ function roleForm(name, role) {
         schema: { properties: { ...name ? {} : { name: NAME_FIELD }, match: ROLE_MATCH, rules: typeof role.rules === "string" ? { description: "Rules in acl.conf syntax." } : RULE_LIST } },
         configKey: name ? `authorization.roles.${name}` : undefined, value: role, saveText: name ? "Save" : "Create", manual: placeOfSetting("authorization"), done: () => goTo("roles"),
         reload: name && (() => get(rolePath(name))),
-        warn: async ({ match, rules }) => [...shadowWarnings(withDefaults(rules)),
-            ...name ? [...openingWarnings(withDefaults(role.rules), withDefaults(rules)), ...await consequencesOf("PUT", rolePath(name), { match, rules: withDefaults(rules) })] : []],
-        save: ({ name: newName, ...settings }) => saveAndWarn(name ? "PUT" : "POST", rolePath(name || newName), { ...settings, rules: withDefaults(settings.rules) }),
+        warn: ({ rules }, latest) => [...shadowWarnings(withDefaults(rules)), ...name ? openingWarnings(withDefaults(latest.rules), withDefaults(rules)) : []],
+        save: ({ name: newName, ...settings }) => api(name ? "PUT" : "POST", rolePath(name || newName), { ...settings, rules: withDefaults(settings.rules) }),
     });
 }
 
@@ -183,7 +175,7 @@ async function roles(place, [name], query) {
     const [list] = await Promise.all([get("/authorization/roles"), loadLocks()]);
     const all = new Map(list.map(({ name: key, ...role }) => [key, role]));
     const keys = [...all.keys()];
-    const move = (key, text, position, where) => button(place, text, () => saveAndWarn("POST", `${rolePath(key)}/move`, { position }), { sure: `Let ${key} decide ${where}?` });
+    const move = (key, text, position, where) => button(place, text, () => api("POST", `${rolePath(key)}/move`, { position }), { sure: `Let ${key} decide ${where}?` });
     const moves = (key, [above, below] = [keys[keys.indexOf(key) - 1], keys[keys.indexOf(key) + 1]]) => [
         above !== undefined && [move(key, "First", "front", "before all other roles"), " ", move(key, "Up", `before:${above}`, `before ${above}`), " "],
         below !== undefined && move(key, "Down", `after:${below}`, `after ${below}`)];

@@ -41,7 +41,7 @@ function actionChooser(rule, actions, createButton) {
     const named = [...new Set([...actions.map(idOf), ...rule.actions.filter((a) => typeof a === "string"), "console"])];
     const boxes = new Map(named.map((id) => [id, h("input", { type: "checkbox", checked: chosen.includes(id) })]));
     const republish = sectionControl(REPUBLISH, { republish: rule.actions.filter((a) => a.function === "republish").map((a) => a.args ?? {}) });
-    const note = (id) => actions.filter((a) => idOf(a) === id).map((a) => statePill(a.verdict));
+    const note = (id) => actions.filter((a) => idOf(a) === id && a.verdict).map((a) => statePill(a.verdict));    // a new action has none yet
     const row = (id) => h("label.check", {}, boxes.get(id), id === "console" ? "Write to the log (console)" : id, note(id));
     const rows = h("div", {}, named.map(row));
 
@@ -205,8 +205,10 @@ export async function editRule(place, id) {
     const needs = h("div");
     const examples = h("select", { onchange() {
         const example = RULE_EXAMPLES.find(({ title }) => title === examples.value);
+        const isTyped = readSql().trim() && ![NEW_RULE, ...RULE_EXAMPLES].some(({ sql }) => sql === readSql());
 
-        if (!example) return;
+        if (example && isTyped && !confirm("Replace your SQL with this example?")) examples.value = "";
+        if (!examples.value) return;
         writeSql(area, example.sql);
         test.showMessages(example.messages);
         needs.replaceChildren(/JOIN assets/.test(example.sql) ? assetsNote(place) : "");
@@ -220,12 +222,9 @@ export async function editRule(place, id) {
     guard(form).addEventListener("submit", act(form, async () => {
         const { id: newId, description = "" } = values(form);
         const saved = { description, sql: readSql(), actions: chooser.read() };
-        const changed = withChanges({}, rule, saved);
 
-        if (id) others.check(await readAgain(id), rule, { ...rule, ...saved });
-        const { warnings } = await (id ? api("PUT", at("rules", id), changed) : api("POST", "/rules", { id: newId, ...saved }));
-
-        if (warnings) alert(["The rule is saved, with these warnings:", ...warnings].join("\n\n"));
+        if (id) await api("PUT", at("rules", id), withChanges({}, others.check(await readAgain(id), rule, { ...rule, ...saved }), saved));
+        else await api("POST", "/rules", { id: newId, ...saved });
         markSaved(form);
         goTo("rules");
     }));

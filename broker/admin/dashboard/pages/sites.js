@@ -36,7 +36,6 @@ function invitation(place, { fleet, accept }) {
         const { name, replace, server, ...typed } = values(form);
         const lists = Object.entries({ ...!replace && ownTopics(name), ...typed }).map(([key, text]) => [key, text.split(/[ ,]+/).filter(Boolean)]);
 
-        if (replace && !confirm(`Lock out the present gateway of ${name} now?`)) return;
         if (server) await api("PUT", "/configs?mode=merge", JSON.stringify({ federation: { fleet: { server } } }), "text/plain");
         const invited = await api("POST", "/federation/sites", { name, replace: Boolean(replace), ...!replace && { labels: [] }, ...Object.fromEntries(lists) });
 
