@@ -203,8 +203,28 @@ static void describe_end(int status, char *to, size_t size)
         (void)snprintf(to, size, "exit code %d", WEXITSTATUS(status));
 }
 
-static bool judge_check(int status, struct view output, char reason[static FLEET_REASON_SIZE])
+/* A line is "error FILE:LINE KEY: MESSAGE". A bundle changes FILE and LINE, so only the rest is compared. */
+static bool has_error(struct view output, struct view line)
 {
+    const char *colon = memmem(line.p, line.len, ": ", 2);
+    const char *key = colon ? memrchr(line.p, ' ', (size_t)(colon - line.p)) : nullptr;
+
+    while (key && output.len > 0) {
+        struct view other = { output.p, view_find(output, '\n') }, fault = view_skip(line, (size_t)(key - line.p));
+
+        if (view_starts_with(other, VIEW("error ")) && other.len >= fault.len &&
+            view_eq(view_skip(other, other.len - fault.len), fault))
+            return true;
+        output = view_skip(output, min_size(other.len + 1, output.len));
+    }
+    return false;
+}
+
+/* `earlier` is the output of a check whose errors are passed over. */
+static bool judge_check(int status, struct view output, struct view earlier, char reason[static FLEET_REASON_SIZE])
+{
+    bool has_old_errors = false,
+         is_complete = output.len < CHECK_OUTPUT_MAX && WIFEXITED(status) && WEXITSTATUS(status) == 1;
     char end[32];
 
     if (WIFEXITED(status) && WEXITSTATUS(status) == 0)
@@ -212,30 +232,44 @@ static bool judge_check(int status, struct view output, char reason[static FLEET
     while (output.len > 0) {
         struct view line = { output.p, view_find(output, '\n') };
 
-        if (view_starts_with(line, VIEW("error ")))
+        if (view_starts_with(line, VIEW("error ")) && !has_error(earlier, line))
             return fleet_fail(reason, "`check` says: %.*s", VIEW_ARG(line));
+        has_old_errors |= view_starts_with(line, VIEW("error "));
         output = view_skip(output, min_size(line.len + 1, output.len));
     }
+    if (has_old_errors && is_complete)
+        return true;
     describe_end(status, end, sizeof(end));
     return fleet_fail(reason, "`check` has ended with %s", end);
 }
 
-bool fleet_run_check(const char *path, const char *variable, char reason[static FLEET_REASON_SIZE])
+/* Returns 0, or the errno for which the program cannot be run. */
+static int run_check(const char *path, const char *variable, struct buffer *output, int *status)
 {
-    struct buffer output = { 0 };
-    int           ends[2], error, status = 0;
-    pid_t         pid = 0;
-    bool          is_good;
+    int   ends[2], error;
+    pid_t pid = 0;
 
     if (pipe2(ends, O_CLOEXEC) != 0)
-        return fleet_fail(reason, "`check` cannot be run: %s", strerror(errno));
+        return errno;
     error = spawn_check(path, variable, ends[1], &pid);
     (void)close(ends[1]);
     if (!error)
-        status = collect_check(pid, ends[0], &output);
+        *status = collect_check(pid, ends[0], output);
     (void)close(ends[0]);
+    return error;
+}
+
+bool fleet_run_check(const char *path, const char *variable, char reason[static FLEET_REASON_SIZE])
+{
+    struct buffer output = { 0 }, earlier = { 0 };
+    int           status = 0, error = run_check(path, variable, &output, &status);
+    bool          is_good;
+
+    if (!error && status != 0 && variable && strcmp(variable, CONF_TRIAL_VARIABLE) == 0)
+        error = run_check(path, nullptr, &earlier, &(int){ 0 });
     is_good = error ? fleet_fail(reason, "the program cannot be run: %s", strerror(error))
-                    : judge_check(status, buffer_view(&output), reason);
+                    : judge_check(status, buffer_view(&output), buffer_view(&earlier), reason);
+    buffer_fini(&earlier);
     buffer_fini(&output);
     return is_good;
 }

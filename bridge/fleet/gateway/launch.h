@@ -28,5 +28,5 @@ void fleet_fail_update_trial(json_t *attempt, const char *reason);
 bool fleet_program_is_unmanaged(void);
 
 /* Runs `check` of a program with this process's options. `variable` is added to its environment, unless it is NULL. False: the
- * reason has its first error. */
+ * reason has its first error. In the trial of a bundle (CONF_TRIAL_VARIABLE), errors that exist without it do not count. */
 MUST_USE bool fleet_run_check(const char *program, const char *variable, char reason[static FLEET_REASON_SIZE]);

@@ -340,11 +340,13 @@ static void preview_hook_server(struct preview *p)
 static void preview_invitation(struct preview *p)
 {
     const json_t *site = read_resource(p, "/federation/sites/", json_view_at(p->call->body, "name"), "");
+    const char   *status = json_text_at(site, "status");
 
-    if (json_is_true(json_object_get(site, "enrolled")))
-        say(p, json_string("The key of the site's present gateway ends at once, and that gateway is disconnected."));
-    else if (json_integer_at(site, "invitation_expires_ms") > (json_int_t)clock_unix_ms())
+    if (strcmp(status, "invited") == 0 && json_integer_at(site, "invitation_expires_ms") > (json_int_t)clock_unix_ms())
         say(p, json_string("This site has an open invitation. Its token then stops working."));
+    else if (site && !conf_key_is_listed("invited retired", status) &&
+             json_is_true(json_object_get(p->call->body, "replace")))
+        say(p, json_string("The site's present gateway is locked out at once."));
 }
 
 /* ---- the answer ---- */

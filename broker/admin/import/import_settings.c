@@ -16,6 +16,7 @@
 #include "broker/admin/import/import_selection.h"
 #include "broker/admin/migrate/differences.h"
 #include "broker/admin/migrate/weak_durability.h"
+#include "broker/admin/settings/change_effects.h"
 #include "broker/admin/settings/settings.h"
 #include "broker/admin/settings/shared_settings.h"
 #include "broker/core/broker.h"
@@ -203,6 +204,16 @@ static void note_differences(struct trial *t)
     conf_report_fini(&found);
 }
 
+static void note_effects(struct trial *t)
+{
+    json_t *sentences = json_array();
+
+    change_effects(t->plan->conf, t->preview.conf, false, sentences);
+    for (size_t i = 0; i < json_array_size(sentences); i++)
+        import_plan_note_difference(t->plan, VIEW("settings"), json_string_value(json_array_get(sentences, i)));
+    json_decref(sentences);
+}
+
 static struct conf_value *unless_scalar(struct conf_arena *a, struct conf_value *v)
 {
     (void)a;
@@ -236,6 +247,8 @@ static void adopt_preview(struct trial *t)
         import_plan_leave_out(t->plan, view_of(key), json_string_value(why));
     (void)json_object_update(t->plan->changed_settings, t->preview.changed);
     note_differences(t);
+    if (t->plan->request->dry_run)
+        note_effects(t);
     if (t->plan->format->has_emqx_settings)
         drop_passed_over(t);
     conf_unref(t->plan->conf);

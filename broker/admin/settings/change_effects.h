@@ -4,7 +4,7 @@
  *
  * What is broken or open before the change is not named.
  *
- * Threads    main.
+ * Threads    any that may read a file.
  */
 #include <jansson.h>
 

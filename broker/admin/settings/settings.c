@@ -137,8 +137,7 @@ static void check_listener(struct inspection *in, const struct conf_listener *l)
     check_chain(in, id, prefix, l->authentication, l->authentication_count);
     if (!in->is_reload || conf_listener_names_certificate(in->candidate, l)) /* else it stays closed, as at a start */
         check_tls(in, l, id, key);
-    if (in->broker->asks || !in->is_reload)
-        check_address(in, l, id, key);
+    check_address(in, l, id, key);
 }
 
 static void check_rule(struct inspection *in, const struct conf_rule *r)

@@ -39,6 +39,14 @@ static struct cause why_step_fails(bool (*step)(const struct conf *conf), const 
     return succeeds ? (struct cause){} : last_error;
 }
 
+/* Of a log line. One without a reason is its own. */
+static struct view reason_in(const char *line)
+{
+    const char *field = strstr(line, "reason=\""), *reason = field ? field + strlen("reason=\"") : line;
+
+    return (struct view){ reason, field ? strcspn(reason, "\"") : strlen(line) };
+}
+
 static void try_step(const struct start_trial *t, const char *key, bool (*step)(const struct conf *conf))
 {
     struct cause cause;
@@ -49,7 +57,7 @@ static void try_step(const struct start_trial *t, const char *key, bool (*step)(
     cause = why_step_fails(step, t->candidate);
     if (!cause.text[0] || strcmp(cause.text, why_step_fails(step, t->running).text) == 0)
         return;
-    (void)snprintf(why, sizeof(why), "the node would not start again: %s", cause.text);
+    (void)snprintf(why, sizeof(why), "the node would not start again: %.*s", VIEW_ARG(reason_in(cause.text)));
     t->error(t->arg, key, why);
 }
 

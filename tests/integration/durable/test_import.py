@@ -169,7 +169,7 @@ def test_an_import_closes_no_listener_in_use_and_warns_of_memory_storage(tmp_pat
     archive, b = archives.write(tmp_path / "a", settings), Broker()
     b.write_conf(b.conf_file.read_text().replace("listeners.tcp.default.enable = true\n", ""))
     with b:
-        assert named(imported(b, archive, "--dry-run"), "changed") == {"listeners.tcp.default.enable", "retainer.backend.storage_type"}
+        assert named(imported(b, archive, "--dry-run"), "changed") == {"listeners.tcp.default.enable", "retainer.backend.storage_type", "settings"}
         with come(b, "device") as device:
             assert "--leave-out listeners.tcp.default.enable " in refused(b, "data", "import", archive)
             assert "a restart erases all retained" in ok(b, "data", "import", "--leave-out", "listeners.tcp.default.enable", archive)

@@ -92,6 +92,16 @@ def test_a_bundle_opens_and_closes_a_listener_only_with_consent():
 
 
 @pytest.mark.slow
+def test_only_the_faults_that_a_bundle_adds_refuse_it():
+    rule = "rule_engine.rules.{}.sql = \"SELECT schema_decode('none', payload) AS p FROM t\"\n"
+    with Fleet() as fleet:
+        fleet.gateway("basel", rule.format("old"))
+        fleet.await_stage(fleet.roll_out(fleet.sign("bundle", GOOD, "--all", "--version", 1)), "basel", "done")
+        row = fleet.await_stage(fleet.roll_out(fleet.sign("bundle", rule.format("new"), "--all", "--version", 2)), "basel", "refused")
+        assert "rule_engine.rules.new" in row["reason"]
+
+
+@pytest.mark.slow
 def test_a_site_gets_no_older_bundle_and_none_for_another_site():
     with Fleet() as fleet:
         edge, other = fleet.gateway("basel"), "mqtt.max_topic_levels = 30\n"

@@ -49,6 +49,7 @@ def test_no_way_in_stores_what_stops_the_next_start(tmp_path):
     key, file = write_key(tmp_path / "key", "1"), tmp_path / "change.conf"
     with Broker(CONF) as b, socket.create_server(("127.0.0.1", 0)) as other:
         api, taken, free = admin(b), f'"127.0.0.1:{other.getsockname()[1]}"', f'"127.0.0.1:{free_port()}"'
+        main_file = b.conf_file.read_text()
         for text, cause in ((f'durable.encryption {{ enable = true, key_file = "{key}" }}', "made without encryption"),
                             (f'banned.bootstrap_file = "{tmp_path}/none.csv"', NO_START),
                             (f"listeners.tcp.extra.bind = {taken}", "Address already in use"),
@@ -60,6 +61,9 @@ def test_no_way_in_stores_what_stops_the_next_start(tmp_path):
             for verb in ("load", "plan", "apply"):
                 result = ctl(b, "conf", verb, str(file))
                 assert result.returncode != 0 and cause in result.stdout + result.stderr, (verb, text)
+            b.conf_file.write_text(f"{main_file}\n{text}")
+            assert cause in ctl(b, "conf", "reload").stdout, text
+            b.conf_file.write_text(main_file)
         durable = api.get("/configs/durable").json
         durable["encryption"]["enable"] = True
         for query in ("", "?dry_run=true"):
