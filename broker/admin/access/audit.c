@@ -188,7 +188,8 @@ static json_t *body_of(const struct call *c)
         return json_object();
     if (c->body && strcmp(c->route->path, "/federation/sites/{name}/ctl") == 0)
         return audit_shown_words(c->body, true);
-    if (c->body && body.len <= BODY_MAX && strncmp(c->route->path, "/federation/files/", 18) != 0)
+    if (c->body && body.len <= BODY_MAX && strncmp(c->route->path, "/federation/files/", 18) != 0 &&
+        c->route->answer != api_device_put_tags_file)
         v = json_deep_copy(c->body);
     else if (!c->body && c->response->status != 401 && c->response->status != 403 &&
              strncmp(c->route->path, "/configs", 8) == 0)

@@ -10,7 +10,7 @@ from support.nodes.broker import Broker
 from support.nodes.cluster import Cluster
 from support.nodes.ctl import ok, refused, run
 from support.nodes.devices import USERS
-from support.nodes.plant_settings import access_rules, devices, is_denied, rule_source, tag_list, write_result
+from support.nodes.plant_settings import access_rules, devices, is_denied, rule_source, tag_list, upload, write_result
 from support.servers.modbus import tcp_server
 from support.waiting import eventually
 
@@ -79,6 +79,8 @@ def test_a_lowered_limit_holds_on_three_gateways(tmp_path):
         eventually(lambda: results(2001) == ["out_of_range"] * 3 and results(2000) == ["ok"] * 3)
         assert not [name for name in alarm_names(nodes[0]) if name.startswith("hidden_setting")]
 
+        assert upload(api, "d3", tag_list(1000)).json == {"tags": 1, "warnings": []}
+        eventually(lambda: results(1001) == ["ok", "ok", "out_of_range"])
         eventually(lambda: api.get("/cluster/settings").json["drift"] == [])
 
 
@@ -145,3 +147,21 @@ def test_a_single_broker_goes_on_reading_a_file_at_its_path(broker, tmp_path):
     assert is_denied(broker, "b") and ok(broker, "conf", "plan", plant) == "No changes.\n"
     [change] = audited(api, "authorization.sources.1.path")[:-before or None]
     assert re.fullmatch(r".*/rules\.conf \(digest \w{16}\)", change["to"]) and change["from"] != change["to"]
+
+
+@pytest.mark.xdist_group("settings_with_files")
+def test_an_upload_replaces_the_tag_list_and_written_tags_of_the_same_names(broker, tmp_path):
+    api = Api(broker).login()
+    ok(broker, "conf", "apply", "--prune", checkout(tmp_path, PRESS % "tags.csv" + "devices.press.tags { kept.address = 1, force.address = 2 }"))
+    answer = upload(api, "press", "name,address,colour\nforce,3,red\ndepth,4,blue\n", name="../Presse Süd.csv")
+    assert answer.json["tags"] == 2 and "colour" in answer.json["warnings"][0]
+    eventually(lambda: tag_names(broker) == ["depth", "force", "kept"])
+    assert api.get("/configs/devices").json["press"]["tags_file"].endswith("-.._Presse_S__d.csv")
+    record = next(record for record in api.get("/audit").json["data"] if record["operation_id"].endswith("/tags_file"))
+    assert record["http_request"]["body"].endswith(" bytes") and "devices.press.tags_file" in [change["key"] for change in record["changes"]]
+
+    assert upload(api, "absent", tag_list(1)).status == 404
+    for content, cause in ("", "empty"), ("name,address\nspeed,nowhere\n", "address"):
+        answer = upload(api, "press", content)
+        assert answer.status == 400 and cause in answer.json["message"]
+    assert tag_names(broker) == ["depth", "force", "kept"]

@@ -27,7 +27,7 @@ def rule_source(path="rules.conf"):
 
 
 def upload(api, device, content, name="tags.csv"):
-    return api.put(f"/devices/{device}/tags_file", {"name": name, "content": base64.b64encode(content.encode()).decode()})
+    return api.put(f"/configs/devices/{device}/tags_file", {"name": name, "content": base64.b64encode(content.encode()).decode()})
 
 
 def write_result(node, device, value):

@@ -6,7 +6,7 @@ import { labelOf } from "../labels.js";
 import { loadLocks, lockNotice, lockWithin } from "../locks.js";
 import { reasonOf, statePill, stateWithReason, withVerdicts } from "../verdicts.js";
 import { writeCard } from "./device-write.js";
-import { mergeDevice, putTags, showEditDevice, showNewDevice } from "./new-device.js";
+import { mergeDevice, putTagsFile, showEditDevice, showNewDevice } from "./new-device.js";
 
 const EVERY_MS = 1000;
 const SHOWN_TAGS = 200;
@@ -86,13 +86,14 @@ function uploadCard(device) {
     const file = h("input", { type: "file", required: true });
     const said = h("div", { role: "status" });
     const form = h("form.bar", {}, field("Tags file (CSV)", file), h("button", {}, "Upload"));
-    const place = card("Add tags from a file", h("p", {}, "Each row replaces the tag of its name. ", h("a", { href: "#/devices" }, "Convert"), " a list of TIA Portal, Kepware or Neuron first."), form, said);
+    const place = card("Upload a tag list", h("p", {}, "It replaces the previous list on all nodes. Tags from the form stay, unless a row has their name. ", h("a", { href: "#/devices" }, "Convert"), " a list of TIA Portal, Kepware or Neuron first."), form, said);
 
     form.addEventListener("submit", act(place, async () => {
         said.replaceChildren();
-        const { tags, warnings } = await api("POST", "/devices_import/tags", { content: await base64Of(file.files[0]) });
+        const content = await base64Of(file.files[0]);
+        const { tags, warnings } = await api("POST", "/devices_import/tags", { content });
 
-        await putTags(device, tags);
+        await putTagsFile(device, tags, { name: file.files[0].name, content });
         form.reset();
         update(said, h("p", {}, `Saved tags: ${number(tags.length)}.`), warnings.map((text) => h("p", {}, pill("warning", "warn"), " ", text)));
     }));

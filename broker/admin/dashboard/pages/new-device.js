@@ -72,13 +72,19 @@ async function replaceDevice(name, { tags = [], ...settings }) {
     if (kept.length) throw new Error(`The rest is saved, but these tags come from a bundle or from base.hocon: ${kept.join(", ")}. Remove them there.`);
 }
 
-// Each tag replaces the one of its name. The other tags stay.
-export async function putTags(name, tags) {
-    const all = await get("/configs/devices");
-    const locked = tags.filter((tag) => String(all[name].tags?.[tag.name]?.writable) === "true" && String(tag.writable) !== "true").map((tag) => tag.name);
+// The file replaces the device's tags file, and the written tags of the same names. `tags` are its rows.
+export async function putTagsFile(name, tags, file) {
+    const settings = (await get("/configs/devices"))[name];
+    const present = (await get(`/devices/${encodeURIComponent(name)}`)).tags ?? [];
+    const rows = tagsByName(tags);
+    const isInFile = (tag) => Object.hasOwn(rows, tag.name);
+    const locked = present.filter((tag) => tag.writable && isInFile(tag) && String(rows[tag.name].writable) !== "true");
+    const removed = present.filter((tag) => settings.tags_file && !isInFile(tag) && !Object.hasOwn(settings.tags ?? {}, tag.name));
+    const sentence = (text, list) => list.length ? `${text}: ${list.slice(0, 20).map((tag) => tag.name).join(", ")}${list.length > 20 ? ` and ${list.length - 20} more` : ""}. ` : "";
+    const losses = sentence("The file does not mark these tags as writable, so they become read-only", locked) + sentence("The file lacks these tags, so they are removed", removed);
 
-    if (locked.length && !confirm(`The file does not mark these tags as writable, so they become read-only: ${locked.join(", ")}. Upload it?`)) throw new Error("Nothing was changed.");
-    await api("PUT", "/configs/devices", { ...all, [name]: { ...all[name], tags: { ...all[name].tags, ...tagsByName(tags) } } });
+    if (losses && !confirm(`${losses}Upload it?`)) throw new Error("Nothing was changed.");
+    await api("PUT", `/configs/devices/${encodeURIComponent(name)}/tags_file`, file);
 }
 
 async function readDevice(name) {
