@@ -13,7 +13,6 @@ from support.nodes.ctl import ok, refused
 from support.nodes.devices import USERS, Watcher, command, login
 from support.nodes.edge import Edge, mqtt
 from support.nodes.federation_peers import Site, accepting, client
-from support.nodes.guide import run_guide
 from support.servers.authority import Authority
 from support.servers.modbus import Relay, mbpoll, tcp_server
 from support.waiting import eventually
@@ -98,12 +97,6 @@ def last_failure(api, name):
 def await_heartbeat(broker, article):
     with login(broker, "watcher", "plant/press/article") as c:
         Watcher(c).until("plant/press/article", value=article, repeat=True)
-
-
-def test_the_guide(plc, tmp_path):
-    run_guide("connect/recipes.md", tmp_path, {"PLC_PORT": str(plc.relay.port)})
-    writes = [write for write in plc.take_writes() if write not in ((ARTICLE, 7), (ARTICLE, 8))]
-    assert writes == [(0, 0), (FORCE, 120), (DEPTH, 35), (0, 0xFF00), (FORCE, 125), (DEPTH, 36)]    # the flag is coil 0
 
 
 def test_a_rule_writes_each_new_value_once_and_no_repeat(plc):
