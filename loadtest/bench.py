@@ -54,6 +54,7 @@ from rows import admin
 from rows import bench_azure
 from rows import bench_devices
 from rows import bench_quantumx
+from rows import bench_recipes
 from rows import bench_records
 from rows import bridge
 from rows import cliffs
@@ -417,7 +418,7 @@ GROUPS = {"flashmq": [r.key for r in ROWS if r.flashmq] + ["tail-qos0-p50", "tai
 TABLES = {"durable": ("durable work", durable.RUNS), "auth": ("logins", login.RUNS), "bridge": ("bridges", bridge.RUNS),
           "rules": ("rules", rules.RUNS), "admin": ("operator's work", admin.RUNS), "cluster": ("three nodes", cluster.RUNS),
           "azure": ("Azure's simulators", bench_azure.RUNS)}
-TABLES["devices"] = ("devices", bench_devices.RUNS | bench_quantumx.RUNS | bench_records.RUNS)
+TABLES["devices"] = ("devices", bench_devices.RUNS | bench_quantumx.RUNS | bench_records.RUNS | bench_recipes.RUNS)
 TABLES["cloud"] = ("three nodes, cloud disks and light load", cloud.RUNS)
 TABLES["p2p"] = ("many persistent clients that send little", p2p.RUNS)
 TABLES["streams"] = ("streams", streams.RUNS)

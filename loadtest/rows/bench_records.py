@@ -18,6 +18,7 @@ from support.opcua.plc import has_driver  # noqa: E402
 from support.waiting import eventually  # noqa: E402
 
 PERIOD_MS, BEYOND_PERIOD_MS_MAX = 50, 20
+STATIONS: dict[str, type[PartStation]] = {"Modbus": ModbusStation, "S7comm": S7Station, "OPC UA": OpcUaStation}
 
 
 def ctl(broker: DurableMainspring, *words: str) -> subprocess.CompletedProcess[str]:
@@ -31,12 +32,16 @@ def make_part(plc: PartStation) -> None:
     eventually(lambda: len(plc.acknowledged()) == count, pause=PERIOD_MS / 1000)
 
 
-def row_record(protocol: str, kind: type[PartStation], options: Options) -> list[Line]:
+def require_station(kind: type[PartStation]) -> None:
     if kind is OpcUaStation and not has_driver(Mainspring.binary):
         raise RunFailed("OPC UA is not in this build")
     if kind is S7Station and not snap7.library():
         raise RunFailed("Snap7 is not installed")
-    with kind() as plc:
+
+
+def row_record(protocol: str, options: Options) -> list[Line]:
+    require_station(STATIONS[protocol])
+    with STATIONS[protocol]() as plc:
         conf = GATEWAY + "streams.enable = true\n" + plc.device("press", "plant/press", f"period = {PERIOD_MS}ms")
         with DurableMainspring(None, "tcp", conf) as broker:
             eventually(lambda: ctl(broker, "streams", "create", "parts", "plant/+/records/#").returncode == 0)
@@ -49,6 +54,6 @@ def row_record(protocol: str, kind: type[PartStation], options: Options) -> list
             Line(f"{work}, p99 beyond the period", f"{beyond_ms:.1f} ms", f"{BEYOND_PERIOD_MS_MAX} ms", beyond_ms < BEYOND_PERIOD_MS_MAX)]
 
 
-RUNS = {"devices-record-modbus": partial(row_record, "Modbus", ModbusStation),
-        "devices-record-s7": partial(row_record, "S7comm", S7Station),
-        "devices-record-opcua": partial(row_record, "OPC UA", OpcUaStation)}
+RUNS = {"devices-record-modbus": partial(row_record, "Modbus"),
+        "devices-record-s7": partial(row_record, "S7comm"),
+        "devices-record-opcua": partial(row_record, "OPC UA")}
