@@ -165,3 +165,11 @@ def test_an_upload_replaces_the_tag_list_and_written_tags_of_the_same_names(brok
         answer = upload(api, "press", content)
         assert answer.status == 400 and cause in answer.json["message"]
     assert tag_names(broker) == ["depth", "force", "kept"]
+
+
+@pytest.mark.xdist_group("settings_with_files")
+def test_the_tag_list_of_a_template_is_stored_too(broker, tmp_path):
+    settings = 'device_templates.line.tags_file = "tags.csv"\n' + PRESS.replace('tags_file = "%s"', "template = line")
+    ok(broker, "conf", "apply", "--prune", checkout(tmp_path, settings))
+    assert "devices.press.tags_file" in changed_keys(ok(broker, "conf", "apply", checkout(tmp_path, settings, limit=3000)))
+    eventually(lambda: tag_names(broker) == ["speed"])
