@@ -73,6 +73,7 @@ async function overview(place) {
 }
 
 function siteActions(place, path, site) {
+    if (!has("POST /federation/sites")) return "";
     const action = site.status === "suspended" ? "Resume" : "Suspend";
     const retire = async () => {
         await api("DELETE", path);
@@ -124,6 +125,7 @@ function changesCard(sites) {
 }
 
 function rolloutActions(place, path, { state, kind, sites }) {
+    if (!has("POST /federation/sites")) return "";    // all changes of sites have one scope
     const canResume = ["halted", "planned"].includes(state) || sites.some((s) => s.stage === "unproven" && !s.skipped);
     const canFinish = kind === "update" && sites.some((s) => s.stage === "done" && s.awaits_finish);
 
