@@ -99,6 +99,7 @@ class Site:
     WAYS = (apply, upload, load, remove, put_text, put_section, put_access_rules, add_rule, import_first, edit_own_file, apply_wrong_file)
 
     def note(self, values, is_acknowledged):
+        print("acknowledged" if is_acknowledged else "not acknowledged")
         self.acknowledged += is_acknowledged
         for what, value in values.items():
             self.possible[what] = {value} if is_acknowledged else self.possible[what] | {value}
