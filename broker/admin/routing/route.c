@@ -403,7 +403,8 @@ static bool has_empty_name(const struct call *c)
                       path.p[i]);
     meant = find_route(buffer_view(&filled), HTTP_DELETE, ignored, &(bool){ false });
     buffer_fini(&filled);
-    return meant && meant != c->route;
+    return meant && meant != c->route && !strstr(meant->path, LAST_TOPIC) &&
+           !strstr(c->route->path, LAST_TOPIC); /* a topic may have empty levels */
 }
 
 /* An unset variable of a script must not widen a deletion to everything. */

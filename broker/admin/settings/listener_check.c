@@ -5,6 +5,7 @@
  */
 #include "broker/admin/settings/listener_check.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #include "broker/admin/queries/notices.h"
@@ -40,8 +41,8 @@ int listener_check_address(const struct conf_listener *l, const char *id, char w
     int error = listener_probe_address(l);
 
     if (error != 0)
-        (void)snprintf(why, LISTENER_WHY_MAX, "%s cannot listen at %s:%u: %s", id, l->bind.host, l->bind.port,
-                       strerror(error));
+        (void)snprintf(why, LISTENER_WHY_MAX, "%s cannot listen at %s:%u%s: %s", id, l->bind.host, l->bind.port,
+                       error == EADDRINUSE ? ", whose port is taken" : "", strerror(error));
     return error;
 }
 
