@@ -168,8 +168,9 @@ static void check_some_listener_runs(json_t *rows)
 
 static void add_device(const struct call *, json_t *rows, const json_t *device)
 {
-    json_t *row =
-        add_row(rows, json_text_at(device, "name"), json_text_at(device, "state"), json_text_at(device, "reason"));
+    const char *reason = json_text_at(device, "reason");
+    const char *state = strcmp(reason, "disabled") == 0 ? reason : json_text_at(device, "state");
+    json_t     *row = add_row(rows, json_text_at(device, "name"), state, reason);
 
     if (json_integer_at(device, "bad_tags") > 0)
         worsen(row, WARNING, nullptr, json_sprintf("bad tags: %lld", (long long)json_integer_at(device, "bad_tags")));

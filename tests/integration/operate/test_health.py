@@ -35,6 +35,9 @@ def test_a_rule_is_good_only_if_its_results_can_arrive(b):
     assert b.api.put("/lookup_tables/machines", {"key": "id", "rows": [{"id": "a", "limit": 1}]}).status < 300
     assert verdict(b, "rule", "joins") == ("good", "running", None)
     eventually(lambda: verdict(b, "device", "press")[:2] == ("bad", "offline"))
+    assert b.api.request("PUT", "/configs", "devices.saw { driver = modbus, tcp = \"127.0.0.1:1\", topic = saw, enable = false }",
+                         {"Content-Type": "text/plain"}, mode="merge").status == 200
+    eventually(lambda: verdict(b, "device", "saw") == ("off", "disabled", None))
 
 
 def test_the_alarm_of_a_rule_ends_with_its_correction(b):
