@@ -244,6 +244,13 @@ const struct reading *model_last_reading(const struct model *m, uint32_t tag)
     return s->has_reading && !s->is_masked ? &s->last.reading : NULL;
 }
 
+bool model_was_bad_since(const struct model *m, uint32_t tag, uint64_t since_ms)
+{
+    const struct reading *last = model_last_reading(m, tag);
+
+    return last && last->quality == QUALITY_BAD && m->_tags[tag].bad_since_ms <= since_ms;
+}
+
 struct scaled model_published_reading(const struct model *m, uint32_t tag)
 {
     return tag_state_repeated(m, &m->_tags[tag]);

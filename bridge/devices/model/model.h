@@ -100,6 +100,8 @@ MUST_USE bool model_write_reading(const struct model *m, uint32_t tag, struct bu
 static inline bool model_is_connected(const struct model *m) { return m->_is_connected; }
 /* Valid until the next cycle. NULL: there is none, or the device has been offline since. */
 const struct reading *model_last_reading(const struct model *m, uint32_t tag);
+/* Its last reading is bad, and so was each since this monotonic time. */
+bool model_was_bad_since(const struct model *m, uint32_t tag, uint64_t since_ms);
 /* As a heartbeat would repeat it; without a value if there is none yet. It is valid until the model changes. */
 struct scaled model_published_reading(const struct model *m, uint32_t tag);
 /* Of the raw values, as the driver states it. */

@@ -109,6 +109,8 @@ void tag_state_keep(struct model *m, struct tag_state *s, struct scaled now, boo
     if (has_text(v))
         v->text.p = mem_strndup(v->text);
     free_text(&s->last.reading.value);
+    if (!tag_state_is_bad(s) || s->is_masked)
+        s->bad_since_ms = m->_now_ms;
     m->bad_tags -= tag_state_is_bad(s);
     m->doubted_tags += (uint32_t)now.is_doubted - s->last.is_doubted;
     s->last = now;

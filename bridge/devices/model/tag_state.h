@@ -22,6 +22,7 @@ struct tag_state {
     int64_t        outage_ms;  /* the `ts` of the last reading that said that the tag has no usable value */
     const char    *first_unit; /* that the device has named */
     uint64_t       due_ms; /* of the heartbeat; 0: none */
+    uint64_t       bad_since_ms; /* monotonic; if `last` is bad: the first of its run of bad readings */
     struct window *window;
     uint32_t       revised_period_ms;
     uint8_t        type; /* enum tag_type, from device_tag_type() */

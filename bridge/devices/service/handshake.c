@@ -189,7 +189,7 @@ static void begin_next_id(struct handshake *h, uint64_t trigger, uint64_t values
 static void set_count(struct handshake *h, struct signal counter)
 {
     h->id.has_count = counts(h, counter);
-    h->id.count = counter.number;
+    h->id.count = h->id.sent_count = h->_unsure_count = counter.number;
 }
 
 /* The ID on disk has the count before its part. The acknowledgement tells whether that part was stored too, unless the PLC
@@ -214,6 +214,9 @@ static void mark_record(struct handshake *h, bool is_new, uint64_t now_ms)
     if (!counts(h, trigger)) {
         h->marks.has_gap |= is_late(h, now_ms);
     } else if (!h->id.has_count) {
+        h->marks.has_gap = true;
+    } else if (h->id.count < h->_unsure_count && h->_unsure_count < trigger.number) {
+        h->marks.missed = (uint64_t)(trigger.number - h->_unsure_count) - 1;
         h->marks.has_gap = true;
     } else if (step > 0) {
         h->marks.missed = (uint64_t)step - 1;
@@ -368,6 +371,7 @@ static const char *after_signals(struct handshake *h, struct handshake_signals s
         if (!h->is_stored) {
             take_gap(h);
             mark_record(h, is_new, now_ms);
+            h->id.sent_count = s.trigger.number;
         }
         move(h, HANDSHAKE_STORING, now_ms);
     } else {
@@ -504,7 +508,7 @@ bool handshake_note_poll(struct handshake *h, struct handshake_signals polled, b
 void handshake_init(struct handshake *h, struct handshake_settings settings, struct record_id id,
                     struct handshake_signals polled)
 {
-    *h = (struct handshake){ .settings = settings, .id = id, ._polled = polled, ._has_gap = !settings.acknowledges };
+    *h = (struct handshake){ .settings = settings, .id = id, ._polled = polled, ._unsure_count = id.sent_count, ._has_gap = !settings.acknowledges };
     if (!settings.acknowledges)
         set_count(h, polled.trigger);
 }

@@ -52,7 +52,7 @@ struct handshake_signals {
 /* What a record says about itself and the parts before it. */
 struct record_marks {
     const char *doubt;   /* static; why it is uncertain, or null */
-    uint64_t    missed;  /* counter values since the last stored record */
+    uint64_t    missed;  /* counter values since the last record that may be stored */
     bool        has_gap; /* parts may be missing that `missed` does not count */
 };
 
@@ -61,7 +61,7 @@ struct handshake_outcome {
     struct handshake_signals signals; /* CHECKING, CONFIRMING */
     uint64_t                 values;  /* READING: a hash of all values so far, not 0 */
     uint64_t                 key;     /* READING: a hash of the key's value; 0: it is bad */
-    bool                     may_recover; /* READING: a value is bad, and its last poll was not */
+    bool                     may_recover; /* READING: a value is bad, and has not been so for long */
     bool                     is_saved;    /* the ID */
     bool                     is_stored;   /* STORING: the record that was published */
     bool                     is_unknown;  /* ACKNOWLEDGING: the failed write may have been executed */
@@ -86,6 +86,7 @@ struct handshake {
     uint64_t                 _reread_end_ms; /* 0: no value of this read was bad */
     uint64_t                 _hold_end_ms;   /* until then, the PLC has given up no part that the broker has not handled */
     uint64_t                 _values, _key;  /* of the last read */
+    int64_t                  _unsure_count;  /* if above id.count: the record of this part may have been stored before the start */
     uint32_t                 _falls;         /* polls that found the trigger false */
     uint32_t                 _falls_at_sight; /* of those, before its last fresh read; without `acknowledge`, before its last edge */
     uint32_t                 _falls_at_read;  /* the same, when the read of these values began */

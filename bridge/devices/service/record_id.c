@@ -43,6 +43,7 @@ struct record_id record_id_load(const char *device, const char *record)
         id = record_id_random();
     else if ((id.has_count = cursor_left(&c) >= 8))
         id.count = (int64_t)read_le(&c, 8);
+    id.sent_count = id.has_count && cursor_left(&c) >= 8 ? (int64_t)read_le(&c, 8) : id.count;
     buffer_fini(&key);
     buffer_fini(&storage);
     return id;
@@ -71,8 +72,10 @@ void record_id_save(const struct record_id *id, const char *device, const char *
     put_le(&text, id->values, 8);
     put_le(&text, id->cleared_by, 1);
     put_le(&text, clock_unix_ms(), 8);
-    if (id->has_count)
+    if (id->has_count) {
         put_le(&text, (uint64_t)id->count, 8);
+        put_le(&text, (uint64_t)id->sent_count, 8);
+    }
     row.text = buffer_view(&text);
     command_log_put(buffer_view(&key), &row, done, arg);
     buffer_fini(&key);

@@ -7,7 +7,8 @@
  * which a copy of the disk would otherwise repeat for ever. These must be on disk before the next one is published.
  *
  *   key      device | NUL | NUL | record          in command_log.h, where no command's id has a NUL
- *   text     id:16 | trigger:8 | values:8 | cleared_by:1 | saved:8 | count:8      little-endian; the time in ms since 1970; the count is optional
+ *   text     id:16 | trigger:8 | values:8 | cleared_by:1 | saved:8 | count:8 | sent_count:8
+ *            little-endian; the time in ms since 1970; the counts are optional
  *
  * Threads    the service's worker.
  */
@@ -22,6 +23,7 @@ struct record_id {
     uint64_t        trigger; /* a hash of the trigger's value; 0: a rising trigger has no open part */
     uint64_t        values;  /* a hash of the key's value, or else of all values; 0: it stands for no part */
     int64_t         count;   /* a counter trigger's value in the last record that is known to be stored */
+    int64_t         sent_count; /* the same in the last record that was published */
     bool            has_count;
     enum cleared_by cleared_by;
     bool            is_unsaved;

@@ -316,13 +316,14 @@ static void take_signals(struct record *r)
     buffer_fini(&json);
 }
 
-/* Polls count as they were at the first read, because whatever has spoiled that may spoil them too. */
+/* A broken sensor was bad well before the part. A PLC that is busy at the end of a part also spoils the poll that finds the trigger. */
 static bool may_recover(const struct record *r, uint32_t position)
 {
-    const struct reading *polled =
-        model_last_reading(r->device->model, r->settings->read_indexes[RECORD_HANDSHAKE_TAGS + position]);
+    uint64_t part_ms = r->handshake.waiting_since_ms;
 
-    return r->handshake.is_rereading || !polled || polled->quality != QUALITY_BAD;
+    return r->handshake.is_rereading ||
+           !model_was_bad_since(r->device->model, r->settings->read_indexes[RECORD_HANDSHAKE_TAGS + position],
+                                part_ms - min_u64(part_ms, HANDSHAKE_REREAD_MS));
 }
 
 static void take_values(struct record *r)

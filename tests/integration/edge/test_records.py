@@ -157,6 +157,27 @@ def test_a_value_is_read_again_after_an_exception(gateway: Station, exception: i
     assert refused and (record["quality"], record["values"]["torque"]) == ("good", torque_of(FIRST_SERIAL))
 
 
+def test_a_value_is_read_again_although_the_poll_that_found_its_trigger_was_refused_too(gateway: Station) -> None:
+    """A poll reads the coils, and then the registers. The PLC is busy for those from the trigger until the record's first read."""
+    def refuse(request: Request) -> int:
+        if request.function == 1 and not triggered:
+            triggered.append(request)
+            plc.set(serial=1, done=1)
+            eventually(lambda: mbpoll(plc.port, 0, "-t", 0) == ["1"])
+        if request.function != 3 or not triggered or any(map(is_read_of_values, refused)):
+            return 0
+        refused.append(request)
+        return 6
+
+    triggered: list[Request] = []
+    refused: list[Request] = []
+    with ModbusStation("level") as plc, Relay(plc.port) as relay, reading(gateway, plc, port=relay.port) as device:
+        device.until("serial", quality="good")
+        relay.refuses = refuse
+        record = device.until("part")
+    assert is_read_of_values(refused[-1]) and (record["quality"], record["values"]["serial"]) == ("good", 1)
+
+
 @pytest.mark.parametrize("acknowledge", ["count_ack", '""'])
 def test_a_record_that_the_next_part_overtakes_is_read_again_or_uncertain(gateway: Station, acknowledge: str) -> None:
     def overtake(request: Request) -> bool:
@@ -195,6 +216,13 @@ def test_a_counter_shows_missed_parts_also_after_a_restart_and_a_step_back_is_un
         assert marks == [(1, "good", None, None, None), (4, "good", None, 2, None), (8, "good", None, 3, None),
                          (0, "uncertain", "counter_stepped_back", None, True), (1, "good", None, None, None)]
         assert [counted(broker, name) for name in ("stored", "uncertain", "missed")] == [3, 1, 3]
+
+        offer(2)
+        broker.kill9()
+        plc.set(count=5, count_ack=4)    # it has given up two parts, so nothing shows any longer that part 2 was acknowledged
+        broker.start()
+        offer(5)
+        assert [stored(broker)[-1].get(name) for name in ("trigger", "missed", "gap")] == [5, 2, True]
 
 
 @pytest.mark.parametrize("settings", [PATIENT, KEYED], ids=["values", "key"])

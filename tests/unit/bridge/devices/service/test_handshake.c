@@ -27,6 +27,7 @@ struct stored {
     int                 part, serial, torque; /* the values are -1 if they are bad */
     int                 reset_before;
     unsigned            crashes;
+    bool                is_id_saved;
 };
 
 struct world {
@@ -182,6 +183,8 @@ static void save_id(void)
 {
     w.outcome.is_saved = !fault(40);
     if (w.outcome.is_saved) {
+        if (w.count > 0 && memcmp(w.stream[w.count - 1].id.bytes, w.h.id.bytes, sizeof(w.h.id.bytes)) == 0)
+            w.stream[w.count - 1].is_id_saved = true;
         w.disk = w.h.id;
         w.disk.is_unsaved = false;
     } else {
@@ -194,7 +197,10 @@ static void publish(void)
     assert_true(w.count < RECORDS_MAX);
     w.outcome.is_stored = !fault(20);
     if (w.outcome.is_stored)
-        w.stream[w.count++] = (struct stored){ w.h.id, w.h.marks, w.part, w.serial, w.torque, w.plc.reset_before, w.crashes };
+        w.stream[w.count++] = (struct stored){
+            w.h.id,   w.h.marks,          w.part,    w.serial,
+            w.torque, w.plc.reset_before, w.crashes, memcmp(w.disk.bytes, w.h.id.bytes, sizeof(w.disk.bytes)) == 0
+        };
     else
         w.outcome.failure = "not stored";
 }
@@ -333,15 +339,18 @@ static void check_identity(const struct stored *r)
     }
 }
 
-/* A counter shows the exact number, except right after its reset. After a crash it may count a stored part too. */
+/* A counter shows the exact number, except right after its reset. After a crash it may count fewer and report a gap. It counts
+ * a stored part only if the crash has also lost the ID of that part. */
 static void check_count(const struct stored *r, const struct stored *before)
 {
     int  unrecorded = r->part - before->part - 1;
     bool is_counted =
         has_counter() && r->reset_before + 2 < before->part && (acknowledges() || r->crashes == before->crashes);
 
-    if (r->part > before->part && is_counted && !before->marks.has_gap)
-        CHECK(r->crashes == before->crashes ? (int)r->marks.missed == unrecorded : (int)r->marks.missed >= unrecorded);
+    if (r->part > before->part && is_counted && !before->marks.has_gap && r->crashes == before->crashes)
+        CHECK((int)r->marks.missed == unrecorded);
+    if (r->part > before->part && is_counted && before->is_id_saved)
+        CHECK((int)r->marks.missed <= unrecorded);
     if (unrecorded > 0)
         CHECK((int)r->marks.missed >= unrecorded || r->marks.has_gap);
 }
