@@ -372,7 +372,7 @@ static const struct previewed_route {
     { HTTP_DELETE, "/rules/{id}", preview_rule_deletion, false },
     { HTTP_PUT, "/stream/{name}", preview_collection_change, true },
     { HTTP_PUT, "/queue/{name}", preview_collection_change, true },
-    { HTTP_DELETE, "/stream/{name}", preview_collection_deletion, true },
+    { HTTP_DELETE, "/stream/{name}", preview_collection_deletion, false },
     { HTTP_DELETE, "/queue/{name}", preview_collection_deletion, true },
     { HTTP_DELETE, "/lookup_tables/{name}", preview_table_change, false },
     { HTTP_POST, "/lookup_tables/{name}/import", preview_table_change, false },

@@ -8,6 +8,7 @@
 #include "bridge/federation/status/federation_status.h"
 #include "bridge/queue/site_progress.h"
 #include "broker/admin/api/api.h"
+#include "broker/admin/api/consequences.h"
 #include "broker/admin/routing/base64_json.h"
 #include "broker/admin/routing/schema.h"
 #include "broker/admin/settings/settings.h"
@@ -287,7 +288,7 @@ void api_collection_delete(struct call *c)
     if (found && found->rules.flags & COLLECTION_PARTS)
         reply_error(c, 400, "BAD_REQUEST",
                     "The stream " PARTS_STREAM " is built in. To free its space, set its data_retention_period.");
-    else if (found && is_done(c, collection_delete_wait(c->broker, found)))
+    else if (found && !consequences_stop(c) && is_done(c, collection_delete_wait(c->broker, found)))
         reply_nothing(c);
     collection_unref(found);
 }

@@ -62,8 +62,12 @@ void backlog_holder_describe(json_t *row)
     } else if (view_starts_with(text, VIEW(IMPORT_PREFIX))) {
         (void)json_object_set_new(row, "holder", json_string("imported messages of a session"));
     }
-    buffer_printf(&words, "ctl %s ", kind ? kind->command : "clients kick");
-    print_shell_word(&words, kind ? collection_text_name(text) : client_id.p ? client_id : VIEW("CLIENTID"));
+    if (view_eq(text, VIEW(PARTS_TEXT))) { /* it cannot be deleted */
+        buffer_printf(&words, "PUT /api/v5/stream/" PARTS_STREAM " with a shorter data_retention_period");
+    } else {
+        buffer_printf(&words, "ctl %s ", kind ? kind->command : "clients kick");
+        print_shell_word(&words, kind ? collection_text_name(text) : client_id.p ? client_id : VIEW("CLIENTID"));
+    }
     if (!kind && (!client_id.p || json_object_get(row, "other_offline_clients")))
         buffer_printf(&words, " # for each subscriber that has not read it; see ctl subscriptions list");
     (void)json_object_set_new(row, "freed_by", json_text(buffer_view(&words)));

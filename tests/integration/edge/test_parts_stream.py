@@ -75,7 +75,8 @@ def test_the_cloud_keeps_parts_that_nothing_receives_and_finds_them_by_key_and_b
         with client(cloud, "other", "#") as other:
             for topic in RECORDS, "$parts":
                 other.publish(topic, payload, 1)
-        assert cloud.api.delete("/stream/_parts").status == 400
+        assert cloud.api.delete("/stream/_parts").status == cloud.api.delete("/stream/_parts?dry_run=true").status == 400
+        eventually(lambda: "freed by: PUT /api/v5/stream/_parts with a shorter" in ok(cloud, "data", "backlogs"))
         assert keys(cloud.api) == plc.made()
 
         reload(cloud, SMALL, SMALL + MES)
@@ -104,6 +105,9 @@ def test_the_stream_discards_only_without_the_alarm_and_without_a_written_retent
         b.kill9()
         b.start()
         eventually(lambda: ALARM in b.alarms())
+        ok(b, "alarms", "deactivate", ALARM)
+        make(plc, 1)    # usually before the broker has noticed that
+        eventually(lambda: ALARM in b.alarms())
         assert_kept_on_a_full_disk()
         set_reserve("1MB")
 
@@ -120,9 +124,9 @@ def test_the_stream_discards_only_without_the_alarm_and_without_a_written_retent
         assert ALARM not in b.alarms() and "messages_lost" not in b.alarms()
         plc.make(1)
         eventually(lambda: "device_record_failed" in b.log_text())
-        assert len(plc.acknowledged()) == 3
+        assert len(plc.acknowledged()) == 4
         set_reserve("1MB")
-        eventually(lambda: len(plc.acknowledged()) == 4 and ALARM in b.alarms())
+        eventually(lambda: len(plc.acknowledged()) == 5 and ALARM in b.alarms())
 
 
 def test_only_a_drop_by_an_action_that_takes_parts_raises_the_alarm_also_after_a_restart():

@@ -30,6 +30,7 @@ constexpr uint64_t SPARED_MS = 60'000; /* a younger record may still pin the str
 constexpr size_t TEXT_MAX = 600;
 
 static atomic_bool           is_wanted;
+static atomic_bool           is_pin_renewed;  /* a record has needed the pin while its alarm was not active */
 static atomic_ullong         ready_id;        /* of the stream whose index is known to exist */
 static _Atomic(const char *) dropping_action; /* it has dropped queued records, and the pin is not yet committed */
 
@@ -38,6 +39,7 @@ static struct {
     bool is_busy;       /* with a commit or a survey */
     bool is_over_limit; /* at the last survey */
     bool has_raised;    /* the alarm, so its absence means that an operator has cleared it */
+    char removed_pin[TEXT_MAX]; /* its cause, until the tick after its removal */
 } upkeep;
 
 static bool is_supported(const struct worker *w)
@@ -130,6 +132,27 @@ static void ensure_row(struct worker *w, struct hold *waiter, const char *key, c
     }
 }
 
+static void find_pin_alarm(const struct alarm *a, void *is_found)
+{
+    *(bool *)is_found |= strcmp(a->name, PIN_ALARM) == 0;
+}
+
+static bool pin_alarm_is_active(void)
+{
+    bool is_found = false;
+
+    alarms_each(true, find_pin_alarm, &is_found);
+    return is_found;
+}
+
+/* The pin outlives a cleared alarm until the next tick, which must not release a record that has come meanwhile. */
+static void ensure_pin(struct worker *w, struct hold *waiter, const char *cause)
+{
+    if (!atomic_load(&is_pin_renewed) && !pin_alarm_is_active())
+        atomic_store(&is_pin_renewed, true);
+    ensure_row(w, waiter, PIN_KEY, cause);
+}
+
 void parts_stream_note_action(struct worker *w, const char *action, bool is_taken)
 {
     struct collection *stream = hold_is_watched(w) ? find_stream(w->broker) : nullptr;
@@ -140,7 +163,7 @@ void parts_stream_note_action(struct worker *w, const char *action, bool is_take
         ensure_row(w, hold_join(w), text, "");
     } else if (stream && stream->is_discardable) {
         (void)snprintf(text, sizeof(text), "The action %s has dropped the record of a part", action);
-        ensure_row(w, hold_join(w), PIN_KEY, text);
+        ensure_pin(w, hold_join(w), text);
     }
     collection_unref(stream);
 }
@@ -172,7 +195,7 @@ static void on_part_stored(void *part, bool is_stored)
         (void)snprintf(text, sizeof(text),
                        "No action, link, durable session or other stream has taken a record on %.*s",
                        VIEW_ARG(message_topic(p->message)));
-        ensure_row(p->worker, p->sender, PIN_KEY, text);
+        ensure_pin(p->worker, p->sender, text);
     } else {
         hold_leave(p->sender, is_stored);
     }
@@ -316,23 +339,17 @@ static void survey_stream(struct worker *w, struct collection *stream)
                       on_surveyed, nullptr);
 }
 
-static void find_pin_alarm(const struct alarm *a, void *is_found)
+static void commit_pin(struct worker *w, const char *cause)
 {
-    *(bool *)is_found |= strcmp(a->name, PIN_ALARM) == 0;
-}
+    struct tables_request *pin = tables_request_new();
 
-static bool pin_alarm_is_active(void)
-{
-    bool is_found = false;
-
-    alarms_each(true, find_pin_alarm, &is_found);
-    return is_found;
+    tables_request_put(pin, TABLES_COLLECTIONS, TABLES_ALWAYS, VIEW(PIN_KEY), view_of(cause));
+    commit(w, pin);
 }
 
 static void pin_for_dropping_action(struct worker *w, const struct collection *stream)
 {
-    struct tables_request *pin;
-    char                   text[TEXT_MAX];
+    char text[TEXT_MAX];
 
     if (!stream->is_discardable || parts_stream_is_pinned(w->broker)) {
         atomic_store(&dropping_action, nullptr);
@@ -340,9 +357,18 @@ static void pin_for_dropping_action(struct worker *w, const struct collection *s
     }
     (void)snprintf(text, sizeof(text), "The action %s, which has taken records of parts, has dropped from its queue",
                    atomic_load(&dropping_action));
-    pin = tables_request_new();
-    tables_request_put(pin, TABLES_COLLECTIONS, TABLES_ALWAYS, VIEW(PIN_KEY), view_of(text));
-    commit(w, pin);
+    commit_pin(w, text);
+}
+
+/* Keeps a pin that a record has relied on since the alarm was cleared, or puts it back. */
+static void renew_pin(struct worker *w)
+{
+    if (atomic_exchange(&is_pin_renewed, false) && !pin_alarm_is_active()) {
+        upkeep.has_raised = false;
+        if (*upkeep.removed_pin)
+            commit_pin(w, upkeep.removed_pin);
+    }
+    *upkeep.removed_pin = '\0';
 }
 
 /* The leader of the tables has the alarm. A written retention ends it. */
@@ -356,6 +382,7 @@ static void follow_pin(struct worker *w, const struct collection *stream)
     } else if (!stream->is_discardable || (upkeep.has_raised && !pin_alarm_is_active())) {
         struct tables_request *unpin = tables_request_new();
 
+        (void)snprintf(upkeep.removed_pin, sizeof(upkeep.removed_pin), "%.*s", VIEW_ARG(buffer_view(&cause)));
         tables_request_delete(unpin, TABLES_COLLECTIONS, TABLES_ALWAYS, VIEW(PIN_KEY));
         commit(w, unpin);
     } else if (!upkeep.has_raised) {
@@ -376,6 +403,8 @@ void parts_stream_tick(struct worker *w)
     stream = find_stream(w->broker);
     if (stream && atomic_load(&dropping_action))
         pin_for_dropping_action(w, stream);
+    if (stream && !upkeep.is_busy)
+        renew_pin(w);
     if (stream && !upkeep.is_busy)
         follow_pin(w, stream);
     if (stream && !upkeep.is_busy)
