@@ -5,47 +5,10 @@ import { api, has, learn, mayChange, session } from "./api.js";
 import { h, problem } from "./dom.js";
 import { brand, showLogin, showLoginDialog } from "./login.js";
 import { hideLinksWithoutManual, manualLink, placeOfPage } from "./manual.js";
-import { account, banned, system } from "./pages/access.js";
-import admit from "./pages/admit.js";
-import auth from "./pages/auth.js";
-import authorization from "./pages/authorization.js";
-import certificates from "./pages/certificates.js";
-import clients from "./pages/clients.js";
-import data from "./pages/data.js";
-import delayed from "./pages/delayed.js";
-import devices from "./pages/devices.js";
-import drain from "./pages/drain.js";
-import exhook from "./pages/exhook.js";
-import explorer from "./pages/explorer.js";
-import files from "./pages/files.js";
-import sites from "./pages/sites.js";
-import integration from "./pages/integration.js";
-import lookupTables from "./pages/lookup-tables.js";
-import missingData from "./pages/missing-data.js";
-import nodes from "./pages/nodes.js";
-import overview from "./pages/overview.js";
-import parts from "./pages/parts.js";
-import publish from "./pages/publish.js";
-import refusals from "./pages/refusals.js";
-import retained from "./pages/retained.js";
-import rules from "./pages/rules.js";
-import schemas from "./pages/schemas.js";
-import streams from "./pages/streams.js";
-import settings from "./pages/settings.js";
-import topics from "./pages/topics.js";
-import { alarmPages, auditPages, diagnosis } from "./pages/watch.js";
+import { loadPage, menu } from "./menu.js";
 import { carryOver, hasWork, keepCurrent } from "./refresh.js";
 import { mayLeave } from "./unsaved.js";
 
-// A page: { path, formerPath, title, needs: row of the API without which it makes no sense, adminOnly, show }.
-const menu = {
-    Monitoring: [...overview, ...alarmPages, ...nodes, ...sites, ...clients, ...explorer, ...topics, ...retained, ...delayed],
-    "Access control": [...admit, ...auth, ...authorization, ...banned, ...certificates],
-    Integration: [...rules, ...integration, ...schemas, ...lookupTables, ...streams, ...files, ...exhook, ...devices, ...parts],
-    Management: [...settings, ...drain, ...data],
-    Diagnostics: [...missingData, ...refusals, ...diagnosis, ...publish],
-    System: [...system, ...auditPages, ...account],
-};
 const isOffered = (page) => has(page.needs) && (!page.adminOnly || mayChange());
 
 let end = () => {};
@@ -113,10 +76,10 @@ async function route() {
     const [path, query = ""] = location.hash.replace(/^#\/?/, "").split("?");
     const [name, ...rest] = path.split("/");
     const offered = Object.values(menu).flat().filter(isOffered);
-    const page = offered.find((p) => p.path === name || p.formerPath === name) ?? offered[0] ?? overview[0];
+    const page = offered.find((p) => p.path === name || p.formerPath === name) ?? offered[0] ?? menu.Monitoring[0];
     const before = shownHash === location.hash && document.querySelector("main#content");
     const place = frame(page);
-    const show = (into) => page.show(into, rest.map(decodeURIComponent), Object.fromEntries(new URLSearchParams(query)));
+    const show = async (into) => (await loadPage(page))(into, rest.map(decodeURIComponent), Object.fromEntries(new URLSearchParams(query)));
     const readAtMs = Date.now();
 
     shownHash = location.hash;

@@ -37,7 +37,8 @@ def test_every_file_is_served_and_compressed_on_request():
         assert api.request("GET", "/no-such.js").status == 404
         assert b"CodeMirror" in api.request("GET", "/lib/codemirror.js").bytes and b"Haverbeke" in api.request("GET", "/lib/LICENSE.txt").bytes
     linked = re.findall(r'from "\./(\S+)"', files["app.js"].decode())
-    assert set(linked) <= set(files)
+    on_demand = [f"pages/{name}.js" for name in re.findall(r'file: "(\S+)"', files["menu.js"].decode())]
+    assert on_demand and set(linked + on_demand) <= set(files)
 
 
 @contextmanager

@@ -3,7 +3,7 @@ import { api, get, has, mayChange, session } from "../api.js";
 import { conflictGuard, withChanges } from "../changes.js";
 import { act, again, announce, button, card, choice, crumbs, facts, field, goTo, h, isConfirmed, pill, submit, table, values, when } from "../dom.js";
 import { pages } from "./clients.js";
-import { secondFactorPages, secondFactorPolicy, signOnPages, userPath } from "./sign-on.js";
+import { secondFactorPolicy, userPath } from "./sign-on.js";
 
 const remove = (place, what, path) => button(place, "Delete", () => api("DELETE", path), { kind: "danger", sure: `Delete ${what}?` });
 
@@ -183,10 +183,4 @@ function password(place) {
     place.append(h("section.card", {}, h("p", {}, `After the change, log in again as ${session.user}.`), form));
 }
 
-export const banned = [{ path: "banned", title: "Banned clients", needs: "GET /banned", show: bans }];
-export const account = [{ path: "password", title: "Change password", needs: "POST /users/{username}/change_pwd", show: password }, ...secondFactorPages];
-export const system = [
-    { path: "users", title: "Users", needs: "GET /users", show: users },
-    { path: "keys", title: "API keys", needs: "GET /api_key", show: keys },
-    ...signOnPages,
-];
+export default { banned: bans, password, users, keys };

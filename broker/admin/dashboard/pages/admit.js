@@ -102,4 +102,4 @@ export async function firstStep() {
     return card("First step", h("p", {}, "No client has been admitted yet."), h("a.button.main", { href: "#/admit" }, "Admit a first client"));
 }
 
-export default [{ path: "admit", title: "Admit a client", needs: "POST /admit", adminOnly: true, show }];
+export default { admit: show };

@@ -144,4 +144,4 @@ async function show(place, [id, part], query) {
     return undefined;
 }
 
-export default [{ path: "authentication", title: "Authentication", needs: "GET /authentication", show }];
+export default { authentication: show };

@@ -193,7 +193,4 @@ async function roles(place, [name], query) {
     return undefined;
 }
 
-export default [
-    { path: "access", title: "Authorization", needs: "GET /authorization/sources", show: authorization },
-    { path: "roles", title: "Roles", needs: "GET /authorization/sources", show: roles },
-];
+export default { access: authorization, roles };

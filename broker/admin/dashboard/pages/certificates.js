@@ -51,4 +51,4 @@ async function certificates(place, _, { node }) {
     ], await get("/certs", nodes.length ? { node: chooser.value } : undefined), "No certificate is in use.")));
 }
 
-export default [{ path: "certificates", title: "Certificates", needs: "GET /certs", show: certificates }];
+export default { certificates };

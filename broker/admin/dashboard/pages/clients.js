@@ -205,4 +205,4 @@ async function one(place, clientid) {
 
 const show = (place, [clientid], query) => clientid === undefined ? list(place, query) : one(place, clientid);
 
-export default [{ path: "clients", title: "Clients", needs: "GET /clients", show }];
+export default { clients: show };

@@ -80,7 +80,4 @@ function emqxImport(place) {
     place.append(card("", h("p", {}, "Run ", h("code", {}, "emqx ctl data export"), " on EMQX 5 or 6 and choose the file. Check shows what the import would do and changes nothing."), form), report);
 }
 
-export default [
-    { path: "export", formerPath: "backup", title: "Export and import", needs: "GET /data/files", adminOnly: true, show: listExports },
-    { path: "import", title: "Import from EMQX", needs: "POST /data/import", adminOnly: true, show: emqxImport },
-];
+export default { export: listExports, import: emqxImport };

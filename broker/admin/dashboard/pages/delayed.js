@@ -24,4 +24,4 @@ async function show(place, [node, id], query) {
     return undefined;
 }
 
-export default [{ path: "delayed", title: "Delayed messages", needs: "GET /mqtt/delayed/messages", show }];
+export default { delayed: show };

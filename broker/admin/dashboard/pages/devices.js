@@ -298,4 +298,4 @@ function show(place, [name, part]) {
     return poll(place, 2 * EVERY_MS, async () => update(list, deviceTable(await withVerdicts("device", get("/devices")))));
 }
 
-export default [{ path: "devices", title: "Devices", needs: "GET /devices", show }];
+export default { devices: show };

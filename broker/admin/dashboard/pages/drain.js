@@ -50,4 +50,4 @@ async function show(place) {
     });
 }
 
-export default [{ path: "drain", title: "Node drain", needs: "GET /load_rebalance/global_status", show }];
+export default { drain: show };

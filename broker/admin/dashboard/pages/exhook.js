@@ -48,4 +48,4 @@ async function show(place, [name]) {
     return undefined;
 }
 
-export default [{ path: "exhook", title: "ExHook", needs: "POST /exhooks", show }];
+export default { exhook: show };

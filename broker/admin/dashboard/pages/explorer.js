@@ -255,4 +255,4 @@ async function show(place, _, { topic: filter = "#" }) {
     });
 }
 
-export default [{ path: "explorer", title: "Topic explorer", needs: "GET /topic_explorer", adminOnly: true, show }];
+export default { explorer: show };

@@ -53,4 +53,4 @@ async function show(place, _, query) {
     return enable ? poll(place, EVERY_MS, async () => update(content, await lists(place, query))) : undefined;
 }
 
-export default [{ path: "files", title: "File transfer", needs: "GET /file_transfer/files", show }];
+export default { files: show };

@@ -218,4 +218,4 @@ async function show(place, [kind, id, part], query) {
     return undefined;
 }
 
-export default [{ path: "connectors", formerPath: "bridges", title: "Connectors", needs: "GET /connectors", show }];
+export default { connectors: show };

@@ -74,4 +74,4 @@ async function list(place) {
     ], await get("/lookup_tables"), "There are no lookup tables.")));
 }
 
-export default [{ path: "tables", title: "Lookup tables", needs: "GET /lookup_tables", show: (place, path, query) => path[0] ? one(place, path, query) : list(place) }];
+export default { tables: (place, path, query) => path[0] ? one(place, path, query) : list(place) };

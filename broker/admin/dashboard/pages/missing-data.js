@@ -36,4 +36,4 @@ async function show(place, _, { clientid = "", topic = "", device = "" }) {
     card("Refusals and drops", refusalTable(refusals, "None.")));
 }
 
-export default [{ path: "missing-data", title: "Find missing data", needs: "GET /diagnosis", show }];
+export default { "missing-data": show };

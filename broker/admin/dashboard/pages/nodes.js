@@ -72,4 +72,4 @@ async function one(place, name) {
 
 const show = (place, [name]) => name ? one(place, name) : list(place);
 
-export default [{ path: "nodes", title: "Nodes", needs: "GET /nodes", show }];
+export default { nodes: show };

@@ -85,4 +85,4 @@ async function show(place) {
     };
 }
 
-export default [{ path: "overview", formerPath: "flow", title: "Overview", needs: "GET /monitor_current", show }];
+export default { overview: show };

@@ -104,4 +104,4 @@ async function show(place, _, query) {
     return () => {};    // drawing it again would reset its plots
 }
 
-export default [{ path: "parts", title: "Parts", needs: "GET /stream/{name}/messages", show }];
+export default { parts: show };

@@ -70,4 +70,4 @@ async function show(place) {
     return () => client?.close();
 }
 
-export default [{ path: "client", title: "MQTT client", needs: "GET /status", show }];
+export default { client: show };

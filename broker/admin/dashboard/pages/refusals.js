@@ -64,4 +64,4 @@ function show(place, _, { clientid = "", username = "" }) {
     });
 }
 
-export default [{ path: "refusals", title: "Refusals and drops", needs: "GET /refusals", show }];
+export default { refusals: show };

@@ -55,4 +55,4 @@ async function one(place, topic) {
 
 const show = (place, [topic], query) => topic === undefined ? list(place, query) : one(place, topic);
 
-export default [{ path: "retained", title: "Retained messages", needs: "GET /mqtt/retainer/messages", show }];
+export default { retained: show };

@@ -55,4 +55,4 @@ export function flowRow(rule, actions) {
         h("div", {}, rule.actions.length ? rule.actions.map((named) => actionBox(named, actions)) : h("div.box", {}, "No action")));
 }
 
-export default [{ path: "rules", title: "Rules", needs: "GET /rules", show: list }];
+export default { rules: list };

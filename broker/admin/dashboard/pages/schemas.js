@@ -32,4 +32,4 @@ async function show(place, [name]) {
     return undefined;
 }
 
-export default [{ path: "schemas", title: "Schemas", needs: "GET /schema_registry", show }];
+export default { schemas: show };

@@ -149,8 +149,4 @@ async function rewrite(place) {
     place.append(await rootForm("rewrite"));
 }
 
-export default [
-    { path: "listeners", title: "Listeners", needs: "GET /listeners", show: listeners },
-    { path: "settings", title: "Settings", needs: "PUT /configs", show: settings },
-    { path: "rewrite", title: "Topic rewrite", needs: "GET /configs/{root}", show: rewrite },
-];
+export default { listeners, settings, rewrite };

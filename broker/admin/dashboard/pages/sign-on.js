@@ -48,5 +48,4 @@ export async function secondFactorPolicy(place) {
             { sure: isOn ? "Let local users log in without a second factor?" : "Log out all local users without a second factor? They set one up at their next login." }));
 }
 
-export const signOnPages = [{ path: "sso", title: "Single sign-on", needs: "PUT /sso/{backend}", adminOnly: true, show: singleSignOn }];
-export const secondFactorPages = [{ path: "second-factor", title: "Second factor", needs: "POST /users/{username}/mfa", show: secondFactor }];
+export default { sso: singleSignOn, "second-factor": secondFactor };

@@ -182,4 +182,4 @@ function show(place, [kind, name]) {
     return kind === "rollout" ? oneRollout(place, name) : oneSite(place, name);
 }
 
-export default [{ path: "sites", formerPath: "federation", title: "Sites", needs: "GET /federation/sites", show }];
+export default { sites: show };

@@ -127,6 +127,6 @@ async function all(place, kind, query) {
     ], rows, `No ${kind} yet.`), meta.hasnext ? h("a", { href: `#/${k.page}?cursor=${encodeURIComponent(meta.cursor)}` }, "Next page") : ""));
 }
 
-export default Object.entries(kinds).map(([kind, k]) => ({
-    path: k.page, title: k.title, needs: `GET /${kind}s`, show: (place, [name], query) => (name ? one(place, kind, name, query) : all(place, kind, query)),
-}));
+const showOf = (kind) => (place, [name], query) => (name ? one(place, kind, name, query) : all(place, kind, query));
+
+export default { streams: showOf("stream"), queues: showOf("queue") };

@@ -54,4 +54,4 @@ async function tree(place) {
         : h("p.empty", {}, "Nobody subscribes to anything.")));
 }
 
-export default [{ path: "subscriptions", formerPath: "topics", title: "Subscriptions", needs: "GET /subscriptions", show: subscriptions }];
+export default { subscriptions };

@@ -117,10 +117,4 @@ async function audit(place, _, query) {
     ], data, "No records found."), pages("audit", query, meta)));
 }
 
-export const alarmPages = [{ path: "alarms", title: "Alarms", needs: "GET /alarms", show: alarms }];
-export const auditPages = [{ path: "audit", title: "Audit log", needs: "GET /audit", show: audit }];
-export const diagnosis = [
-    { path: "traces", title: "Traces", needs: "GET /trace", show: traces },
-    { path: "slow", title: "Slow subscriptions", needs: "GET /slow_subscriptions", show: slow },
-    { path: "counted", title: "Topic metrics", needs: "GET /mqtt/topic_metrics", show: topics },
-];
+export default { alarms, audit, traces, slow, counted: topics };
