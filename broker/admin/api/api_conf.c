@@ -30,6 +30,14 @@ unsigned api_split_key(struct view key, struct view place[static KEY_DEPTH_MAX],
     return depth;
 }
 
+bool api_check_last_name(struct call *c, struct view key)
+{
+    if (key.len == 0 || key.p[key.len - 1] != '.')
+        return true;
+    reply_error(c, 400, "BAD_REQUEST", "the name after \"%.*s\" is empty; nothing was changed", VIEW_ARG(key));
+    return false;
+}
+
 json_t *api_value_at(json_t *o, struct view path)
 {
     while (o && path.len > 0) {
@@ -283,8 +291,11 @@ static void reset(struct call *c)
 
 void api_config_reset(struct call *c)
 {
-    json_t *all = conf_as_json(c->conf);
+    json_t *all;
 
+    if (!api_check_last_name(c, call_query(c, "conf_path")))
+        return;
+    all = conf_as_json(c->conf);
     if (api_value_at(json_object_get(all, c->path[0].p), call_query(c, "conf_path")))
         settings_change(c, reset);
     else

@@ -1,4 +1,5 @@
 /* api_settings_files.c - for `ctl conf`: settings as the node's files have them, and changes that a file describes. */
+#include <ctype.h>
 #include <errno.h>
 #include <stdlib.h>
 
@@ -315,6 +316,13 @@ static void plan_or_apply(struct call *c, struct conf_change wanted, bool applie
     conf_unref(before);
 }
 
+static bool is_blank(struct view text)
+{
+    while (text.len > 0 && isspace((unsigned char)text.p[0]))
+        text = view_skip(text, 1);
+    return text.len == 0;
+}
+
 static void apply_file(void *call)
 {
     struct call       *c = call;
@@ -323,7 +331,7 @@ static void apply_file(void *call)
 
     if (!read_settings_file(c, &text))
         assert(c->response->status >= 400);
-    else if (change.prunes && buffer_len(&text) == 0) /* as a failed download or template leaves it */
+    else if (change.prunes && is_blank(buffer_view(&text))) /* as a failed download or template leaves it */
         reply_cause(c, ST_INVALID, VIEW("the file is empty. To remove all stored settings, write {} into it."));
     else
         plan_or_apply(c, change, !call_query_has(c, "dry_run", VIEW("true")));
@@ -378,7 +386,8 @@ static void remove_setting(void *call)
 
 void api_settings_remove(struct call *c)
 {
-    answer_on_main(c, remove_setting);
+    if (api_check_last_name(c, view_of(call_string(c, "key", ""))))
+        answer_on_main(c, remove_setting);
 }
 
 static void add_restart_key(void *keys, const char *key, UNUSED const char *before, UNUSED const char *after,

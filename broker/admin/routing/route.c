@@ -407,6 +407,35 @@ static bool has_empty_name(const struct call *c)
            !strstr(c->route->path, LAST_TOPIC); /* a topic may have empty levels */
 }
 
+static bool takes_param(const struct route *r, struct view name)
+{
+    for (struct view rest = view_of(r->query); rest.len > 0;) {
+        if (view_eq(take_param(&rest).name, name))
+            return true;
+    }
+    return false;
+}
+
+/* The deletion of a whole list must not ignore a filter of that list, as in DELETE /banned?clientid=a. */
+static bool check_no_list_filter(struct call *c)
+{
+    const char         *path = c->route->path;
+    struct view         ignored[PATH_PARAMS_MAX];
+    const struct route *list;
+
+    if (c->route->method != HTTP_DELETE || *c->route->query || path[strlen(path) - 1] == '}')
+        return true;
+    list = find_route(view_of(path), HTTP_GET, ignored, &(bool){ false });
+    for (unsigned i = 0; list && i < c->query_count; i++) {
+        if (takes_param(list, c->query[i].name)) {
+            reply_error(c, 400, "BAD_REQUEST", "%.*s: this deletion has no such filter; nothing was changed",
+                        VIEW_ARG(c->query[i].name));
+            return false;
+        }
+    }
+    return true;
+}
+
 /* An unset variable of a script must not widen a deletion to everything. */
 static bool check_selection(struct call *c)
 {
@@ -415,17 +444,13 @@ static bool check_selection(struct call *c)
 
     if (!is_deletion && c->route->answer != api_config_reset)
         return true;
-    for (struct view rest = view_of(c->route->query); rest.len > 0 && !empty.p;) {
-        struct route_param p = take_param(&rest);
-
-        for (unsigned i = 0; i < c->query_count; i++) {
-            if (view_eq(c->query[i].name, p.name) && c->query[i].value.len == 0)
-                empty = p.name;
-        }
+    for (unsigned i = 0; i < c->query_count && !empty.p; i++) {
+        if (c->query[i].value.len == 0 && takes_param(c->route, c->query[i].name))
+            empty = c->query[i].name;
     }
     if (empty.p)
         reply_error(c, 400, "BAD_REQUEST", "%.*s is empty; nothing was changed", VIEW_ARG(empty));
-    return !empty.p;
+    return !empty.p && check_no_list_filter(c);
 }
 
 /* False after an answer. */

@@ -86,7 +86,8 @@ def test_a_taken_port_and_an_empty_file_are_refused():
         ok(b, "conf", "apply", written(b, FIRST))
         for verb in "plan", "apply":
             assert "in use" in refused(b, "conf", verb, written(b, f'listeners.tcp.busy.bind = "127.0.0.1:{other.getsockname()[1]}"'))
-            assert "is empty" in refused(b, "conf", verb, "--prune", written(b, ""))
+            for nothing in "", " \r\n":
+                assert "is empty" in refused(b, "conf", verb, "--prune", written(b, nothing))
         assert rules(Api(b).login()) == ["hot"]
         ok(b, "conf", "apply", "--prune", written(b, "{}"))
         assert rules(Api(b).login()) == []

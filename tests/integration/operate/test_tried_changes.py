@@ -153,10 +153,14 @@ def test_an_empty_filter_or_name_deletes_nothing(node, api):
     assert api.post("/publish", {"topic": "kept", "payload": "1", "qos": 1, "retain": True}).status in (200, 202)
     assert api.post("/trace", {"name": "kept", "type": "topic", "topic": "t"}).status == 200
     assert api.post("/banned", {"as": "clientid", "who": "kept"}).status == 200
-    for words in (("retainer", "clean", ""), ("traces", "delete", "")):
+    assert api.post("/rules", {"id": "kept", "sql": 'SELECT * FROM "t"'}).status == 201
+    for words in (("retainer", "clean", ""), ("traces", "delete", ""), ("conf", "remove", "rule_engine.rules.")):
         assert ctl(node, *words).returncode != 0, words
     for answer in (api.delete("/trace/"), api.delete("/banned//"), api.delete("/subscriptions/suspended?topic="),
-                   api.post("/configs_reset/mqtt?conf_path=")):
+                   api.post("/configs_reset/mqtt?conf_path="), api.post("/configs_reset/rule_engine?conf_path=rules.")):
         assert answer.status == 400 and "is empty" in answer.text, answer.text
-    for path in ("/mqtt/retainer/messages", "/trace", "/banned"):
+    for path in ("/mqtt/retainer/messages?topic=", "/mqtt/retainer/messages?topic=other", "/banned?clientid=other"):
+        answer = api.delete(path)
+        assert answer.status == 400 and "no such filter" in answer.text, path
+    for path in ("/mqtt/retainer/messages", "/trace", "/banned", "/rules"):
         assert "kept" in api.get(path).text, path
