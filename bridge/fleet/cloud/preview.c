@@ -116,6 +116,16 @@ static size_t count_sources(const json_t *settings)
     return json_array_size(json_object_get(json_object_get(settings, "authorization"), "sources"));
 }
 
+static bool reads_device(const json_t *settings, const char *name)
+{
+    const json_t *device = json_object_get(json_object_get(settings, "devices"), name);
+    const json_t *shared =
+        json_object_get(json_object_get(settings, "device_templates"), json_text_at(device, "template"));
+
+    return json_is_object(device) &&
+           !json_is_false(json_object_get(json_object_get(device, "enable") ? device : shared, "enable"));
+}
+
 json_t *fleet_settings_missing_consent(json_t *before, json_t *after, const struct fleet_release *r)
 {
     json_t     *needs = json_array(), *device;
@@ -130,7 +140,7 @@ json_t *fleet_settings_missing_consent(json_t *before, json_t *after, const stru
         need_for_listeners(needs, "--opens", r->opens, after, before, true);
     need_for_listeners(needs, "--closes", r->closes, before, after, false);
     json_object_foreach(json_object_get(before, "devices"), name, device) {
-        if (json_is_object(device) && !json_object_get(json_object_get(after, "devices"), name))
+        if (reads_device(before, name) && !reads_device(after, name))
             need(needs, "--closes", r->closes, "device", name);
     }
     return needs;

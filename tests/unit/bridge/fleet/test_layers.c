@@ -213,6 +213,19 @@ static void test_a_preview_names_removals_and_hides_secrets(void **state)
     json_decref(after);
 }
 
+static void test_a_preview_asks_for_consent_to_disable_a_device(void **state)
+{
+    json_t *before = json_of("{'devices': {'own': {}, 'shared': {}, 'stays': {}, 'rested': {'enable': false}}}");
+    json_t *after = json_of("{'device_templates': {'t': {'enable': false}}, 'devices': {'own': {'enable': false},"
+                            " 'shared': {'template': 't'}, 'stays': {'template': 't', 'enable': true}}}");
+
+    (void)state;
+    assert_json(fleet_settings_missing_consent(before, after, &(struct fleet_release){ .format = FLEET_PLAIN }),
+                "['--closes device:own', '--closes device:shared']");
+    json_decref(before);
+    json_decref(after);
+}
+
 int main(void)
 {
     static const struct CMUnitTest tests[] = {
@@ -224,6 +237,7 @@ int main(void)
         cmocka_unit_test(test_the_record_changes_a_site_only_where_it_must),
         cmocka_unit_test(test_a_sealed_secret_opens_only_with_its_key),
         cmocka_unit_test(test_a_preview_names_removals_and_hides_secrets),
+        cmocka_unit_test(test_a_preview_asks_for_consent_to_disable_a_device),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
