@@ -20,9 +20,10 @@ static void print_nodes(struct buffer *out, const json_t *nodes)
     json_t *node;
 
     json_array_foreach((json_t *)(uintptr_t)nodes, i, node) {
-        buffer_printf(out, "%-30s %-8s tnx_id=%lld version=%s build=%s ", json_text_at(node, "node"),
-                      json_text_at(node, "status"), json_integer_value(json_object_get(node, "tnx_id")),
-                      json_text_at(node, "version"), json_text_at(node, "build"));
+        buffer_printf(out, "%-30s %-8s ", json_text_at(node, "node"), json_text_at(node, "status"));
+        if (json_object_get(node, "tnx_id")) /* only a node that answers tells these */
+            buffer_printf(out, "tnx_id=%lld version=%s build=%s ", json_integer_value(json_object_get(node, "tnx_id")),
+                          json_text_at(node, "version"), json_text_at(node, "build"));
         buffer_printf(out, "feature_level=%lld role=%s\n", json_integer_value(json_object_get(node, "feature_level")),
                       json_text_at(node, "role"));
     }
