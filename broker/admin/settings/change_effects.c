@@ -7,6 +7,7 @@
 #include "bridge/rule_faults.h"
 #include "broker/admin/settings/changed_keys.h"
 #include "broker/admin/settings/obstacles.h"
+#include "broker/core/durable/stream/collection_spec.h"
 #include "broker/lib/expr/json_text.h"
 #include "conf/settings/features/anonymous_access.h"
 #include "conf/settings/schema.h"
@@ -205,6 +206,11 @@ static void tell_of_role(struct comparison *c, const char *name)
     say(c, json_sprintf("The role %s is deleted, so what it allows or denies no longer holds.", name));
 }
 
+static void tell_of_device(struct comparison *c, const char *name)
+{
+    say(c, json_sprintf("The device %s is deleted, so it is no longer read.", name));
+}
+
 static void tell_of_table(struct comparison *c, const char *name)
 {
     json_t *rules = lookup_admin_rules(&(struct lookup_request){ .conf = c->after, .name = view_of(name) });
@@ -213,6 +219,47 @@ static void tell_of_table(struct comparison *c, const char *name)
         say(c, json_sprintf("The rule %s fails without the lookup table %s.",
                             json_string_value(json_array_get(rules, i)), name));
     json_decref(rules);
+}
+
+/* ---- declared streams and queues ---- */
+
+static struct collection *declared_collection(const struct declaration *d)
+{
+    struct buffer      why = {};
+    struct collection *made = d->fields ? collection_from_declaration(d, nullptr, &why) : nullptr;
+
+    buffer_fini(&why);
+    return made;
+}
+
+/* The built-in stream keeps the retention that it has, unless its entry gives one. */
+static uint64_t retention_ms(const struct declaration *d, const struct collection *made)
+{
+    if (strcmp(d->name, PARTS_STREAM) == 0 && !conf_value_get(d->fields, VIEW("data_retention_period")))
+        return UINT64_MAX;
+    return collection_retention_ms(made, d->conf);
+}
+
+static void compare_declaration(void *comparison, const struct declaration *d)
+{
+    struct comparison *c = comparison;
+    struct declaration earlier = *d;
+    const char        *kind = collection_kind_name(d->kind);
+    struct collection *old, *made = declared_collection(d);
+
+    earlier.conf = c->before;
+    earlier.fields = conf_value_get(d->kind == COLLECTION_STREAM ? c->before->streams.declared : c->before->mq.declared,
+                                    view_of(d->name));
+    old = declared_collection(&earlier);
+    if (made && (old || strcmp(d->name, PARTS_STREAM) == 0) &&
+        retention_ms(d, made) < (old ? retention_ms(&earlier, old) : UINT64_MAX))
+        say(c, json_sprintf("The %s %s deletes the messages that are older than its new retention.", kind, d->name));
+    if (made && old && (made->rules.max_count < old->rules.max_count || made->rules.max_bytes < old->rules.max_bytes))
+        say(c, json_sprintf("The %s %s deletes the oldest messages beyond its new limits.", kind, d->name));
+    if (made && old && !view_eq(made->filter, old->filter))
+        say(c, json_sprintf("The %s %s keeps its topic filter until you delete it with its messages.", kind, d->name));
+    collection_unref(old);
+    collection_unref(made);
 }
 
 /* ---- access rules ---- */
@@ -291,8 +338,10 @@ void change_effects(const struct conf *before, const struct conf *after, bool is
         compare_sources(&c);
         for_each_deleted(&c, "authorization.roles", tell_of_role);
         for_each_deleted(&c, "rule_engine.rules", tell_of_rule);
+        for_each_deleted(&c, "devices", tell_of_device);
     }
     for_each_deleted(&c, "rule_engine.lookup_tables", tell_of_table);
     compare_rules(&c);
+    declarations_each(after, compare_declaration, &c);
     json_decref(c.listeners);
 }

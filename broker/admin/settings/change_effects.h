@@ -1,6 +1,6 @@
 #pragma once
 /*
- * change_effects.h - the rules, logins and listeners that a valid change of the settings breaks or opens, as sentences.
+ * change_effects.h - what a valid change of the settings breaks, opens or deletes, as sentences.
  *
  * What is broken or open before the change is not named.
  *

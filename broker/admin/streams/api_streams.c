@@ -230,15 +230,22 @@ void api_collection(struct call *c)
     collection_unref(found);
 }
 
+/* False after an answer. */
+static bool is_editable(struct call *c, const struct collection *old)
+{
+    if (!collection_is_declared(c->conf, old))
+        return true;
+    reply_error(c, 400, "BAD_REQUEST", "This %s follows the setting %s.declared; change it there",
+                collection_kind_name(old->kind), old->kind == COLLECTION_STREAM ? "streams" : "mq");
+    return false;
+}
+
 void api_collection_change(struct call *c)
 {
     struct buffer      why = { 0 };
     struct collection *old = is_done(c, tables_barrier_wait(c->broker->state->tables)) ? named(c, true) : NULL;
 
-    if (old && collection_is_declared(c->conf, old))
-        reply_error(c, 400, "BAD_REQUEST", "This %s follows the setting %s.declared; change it there",
-                    collection_kind_name(old->kind), old->kind == COLLECTION_STREAM ? "streams" : "mq");
-    else if (old)
+    if (old && is_editable(c, old))
         store(c, requested_collection(c, old, &why), false, &why);
     collection_unref(old);
 }
@@ -269,10 +276,11 @@ json_t *api_collection_preview_change(struct call *c)
 {
     struct buffer      why = { 0 };
     struct collection *old = named(c, true);
-    struct collection *made = old ? collection_from_request(c->conf, old->kind, old, c->body, &why) : NULL;
+    bool               may_edit = old && is_editable(c, old);
+    struct collection *made = may_edit ? requested_collection(c, old, &why) : NULL;
     json_t            *sentence = NULL;
 
-    if (old && is_acceptable(c, made, false, &why) &&
+    if (may_edit && is_acceptable(c, made, false, &why) &&
         collection_retention_ms(made, c->conf) < collection_retention_ms(old, c->conf))
         sentence = describe_expiry(c, old, collection_retention_ms(made, c->conf));
     collection_unref(made);

@@ -37,7 +37,8 @@ def test_they_get_the_first_message_follow_the_file_and_outlive_their_entry() ->
 
         assert edit("3d", "6d") == ""
         assert api.get("/stream/line").json["data_retention_period"] == 6 * DAY_MS
-        assert "streams.declared" in api.put("/stream/line", {"data_retention_period": "1d"}).json["message"]
+        for path in "/stream/line", "/stream/line?dry_run=true":
+            assert "streams.declared" in api.put(path, {"data_retention_period": "1d"}).json["message"]
         assert "retention: unknown field" in edit("data_retention_period = 6d", "retention = 6d")
         assert "Give a unit" in edit("= 6d", "= 60")
         assert "at most streams.regular_stream_retention_period" in edit("= 6d", "= 8d")    # of the legacy profile
@@ -51,3 +52,21 @@ def test_they_get_the_first_message_follow_the_file_and_outlive_their_entry() ->
 
         assert edit("mq.declared", "# mq.declared") == ""
         assert api.put("/queue/jobs", {"max_redeliveries": 4}).json["max_redeliveries"] == 4
+
+
+def test_a_plan_warns_of_what_is_deleted() -> None:
+    with Broker() as broker:
+        def warnings(verb: str, text: str) -> list[str]:
+            (broker.folder / "plant.conf").write_text(text)
+            lines = ok(broker, "conf", verb, "--prune", broker.folder / "plant.conf").splitlines()
+            return [line.removeprefix("Warning: ") for line in lines if line.startswith("Warning: The ")]
+
+        expiry = "The stream %s deletes the messages that are older than its new retention."
+        assert warnings("apply", CONF) == [expiry % "_parts"]
+        assert warnings("plan", CONF.replace("3d", "4d").replace("3650d", "3651d")) == []
+        assert warnings("plan", CONF.replace("3d", "2d").replace("3650d", "365d")) == [expiry % "line", expiry % "_parts"]
+        assert warnings("plan", CONF.replace("max_redeliveries", "limits.max_shard_message_count")) == [
+            "The queue jobs deletes the oldest messages beyond its new limits."]
+        assert warnings("plan", CONF.replace("plant/#", "plant/+")) == [
+            "The stream line keeps its topic filter until you delete it with its messages."]
+        assert warnings("plan", CONF.partition("streams.declared._parts")[0]) == ["The device press is deleted, so it is no longer read."]
