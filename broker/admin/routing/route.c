@@ -425,6 +425,8 @@ static bool check_no_list_filter(struct call *c)
 
     if (c->route->method != HTTP_DELETE || *c->route->query || path[strlen(path) - 1] == '}')
         return true;
+    if (strcmp(path, "/alarms") == 0 && view_eq_str(call_query(c, "activated"), "false")) /* just what it deletes */
+        return true;
     list = find_route(view_of(path), HTTP_GET, ignored, &(bool){ false });
     for (unsigned i = 0; list && i < c->query_count; i++) {
         if (takes_param(list, c->query[i].name)) {

@@ -162,5 +162,6 @@ def test_an_empty_filter_or_name_deletes_nothing(node, api):
     for path in ("/mqtt/retainer/messages?topic=", "/mqtt/retainer/messages?topic=other", "/banned?clientid=other"):
         answer = api.delete(path)
         assert answer.status == 400 and "no such filter" in answer.text, path
+    assert api.delete("/alarms?activated=false").status == 204
     for path in ("/mqtt/retainer/messages", "/trace", "/banned", "/rules"):
         assert "kept" in api.get(path).text, path
