@@ -23,14 +23,22 @@ static uint64_t count_losses(const struct rule_counters *c, enum rule_alarm whic
     return rule_counters_total(c, RULE_WINDOWS_LATE) + rule_counters_total(c, RULE_WINDOWS_FULL);
 }
 
+/* An active alarm gets the latest reason. */
+static void raise_alarm(const struct rule *r, const char *name, const char *what, const char *reason)
+{
+    char message[512];
+
+    (void)snprintf(message, sizeof(message), "rule %s %s %s", r->id, what, reason);
+    alarm_update(name, json_pack("{s:s, s:s}", "rule", r->id, "reason", reason), message);
+}
+
 static void raise_failing(const struct rule *r, const char *name)
 {
     json_t     *failures = rule_failures_json(&r->counters->failures);
     const char *reason = json_string_value(json_object_get(json_array_get(failures, 0), "reason"));
 
     reason = reason ? reason : "see the log event rule_failed";
-    (void)alarm_activate(name, json_pack("{s:s, s:s}", "rule", r->id, "reason", reason),
-                         "rule %s has failed, so messages did not reach its actions: %s", r->id, reason);
+    raise_alarm(r, name, "has failed, so messages did not reach its actions:", reason);
     json_decref(failures);
 }
 
@@ -57,8 +65,7 @@ static void raise_dropping(const struct rule *r, const char *name)
     for (size_t i = 0; i < json_array_size(drops) && len < sizeof(all); i++)
         len += (size_t)snprintf(all + len, sizeof(all) - len, "%s%s", i > 0 ? ", " : "",
                                 json_string_value(json_object_get(json_array_get(drops, i), "reason")));
-    (void)alarm_activate(name, json_pack("{s:s, s:s}", "rule", r->id, "reason", reason),
-                         "rule %s has left messages out of its windows, join or history; %s", r->id, reason);
+    raise_alarm(r, name, "has left messages out of its windows, join or history;", reason);
     json_decref(drops);
 }
 
