@@ -76,6 +76,8 @@ static bool read_writes(struct command_action *a, const struct conf_value *list)
     return a->write_count > 0;
 }
 
+static writers_answer_fn count_answer;
+
 static void *create(const struct conf_value *settings, char *error, size_t error_size)
 {
     const struct conf_value *expiry = conf_value_get(settings, VIEW("expiry"));
@@ -83,6 +85,7 @@ static void *create(const struct conf_value *settings, char *error, size_t error
     struct buffer            text = { 0 };
     bool                     is_valid;
 
+    writers_set_rule_fallback(count_answer);
     conf_value_print(settings, &text, false);
     a->digest = hash_bytes_seeded(buffer_view(&text).p, buffer_len(&text), 0);
     a->device = template_of(conf_value_get(settings, VIEW("device")));

@@ -51,17 +51,21 @@ static void put_progress(json_t *command, uint32_t written, uint32_t failed_writ
 static enum command_result check_write(const json_t *write, struct live_device *d, struct buffer *text,
                                        const char **detail)
 {
-    const json_t *value = json_object_get(write, "value");
-    uint32_t      tag;
+    const json_t       *value = json_object_get(write, "value");
+    enum command_result result;
+    uint32_t            tag;
 
-    *detail = "the device has no such tag";
+    *detail = json_object_get(write, "tag") ? "the device has no such tag" : "a write needs a tag";
     if (!live_device_find_tag(d, json_view_at(write, "tag"), &tag))
         return COMMAND_INVALID;
     *detail = "the tag lacks writable = true";
     if (!d->settings->tags[tag].writable)
         return COMMAND_NOT_WRITABLE;
-    *detail = "the value is no number between the tag's min and max";
-    return wire_put_write(text, d->settings, tag, value ? value : json_null());
+    result = wire_put_write(text, d->settings, tag, value ? value : json_null());
+    *detail = result == COMMAND_OUT_OF_RANGE ? "the value is outside the tag's limits"
+              : json_is_string(value)        ? "the value is a text, and the tag needs a number"
+                                             : "the value is not a number";
+    return result;
 }
 
 enum command_result command_writes_check(json_t *command, struct live_device *d, struct process_request *request,

@@ -53,6 +53,7 @@ struct command {
     uint64_t            began_ms;
     bool                is_repeat, is_recorded; /* the latter: its row is pending */
     bool                is_answered;
+    bool                has_lost_receiver; /* the broker whose rule awaited the answer has ended */
     bool                is_refused; /* by the first check, so its reason does not come from the device */
     enum command_result result;
     char               *detail, *output;
@@ -172,7 +173,12 @@ static void answer_writer(const struct command *c, struct view json)
         (void)json_object_set_new(answer, "reason", repaired_string(c->detail));
     if (is_from_inbox(c))
         inbox_send_answer(c->in->row, answer);
-    intake_give_answer(&c->in->receiver, answer);
+    if (c->has_lost_receiver && is_from_rule(c))
+        writers_answer_rule(field_of(c, "sender") + strlen(WRITER_RULE), answer);
+    if (c->in)
+        intake_give_answer(&c->in->receiver, answer);
+    else
+        json_decref(answer);
 }
 
 static void publish_answer(const struct command *c)
@@ -189,7 +195,7 @@ static void publish_answer(const struct command *c)
     command_writes_put_members(&json, json_object_get(c->record, "writes"), c->result,
                                view_of(c->output ? c->output : ""));
     buffer_append_view(&json, VIEW("}"));
-    if (c->in && interface_of(c))
+    if (interface_of(c))
         answer_writer(c, buffer_view(&json));
     buffer_printf(&topic, "%s/cmd_resp", field_of(c, "topic"));
     if (correlation.p)
@@ -576,6 +582,17 @@ static void give_up_result(struct command *c, const char *why)
     record_result(c, COMMAND_UNKNOWN, why, VIEW(""));
 }
 
+/* Whether the node that has put the command in the inbox is the owner that has left it unfinished. */
+static bool is_from_former_owner(const struct command *c, const struct command_row *pending)
+{
+    json_t     *record = json_text_read(pending->text, 0, nullptr);
+    struct view owner = json_view_at(record, "owner"), node = inbox_sender_node(c->in->row);
+    bool        is_same = view_starts_with(owner, node) && view_starts_with(view_skip(owner, node.len), VIEW("/"));
+
+    json_decref(record);
+    return is_same;
+}
+
 /* True: the id is known, and the command gets its first result. */
 static bool repeat_command(struct command *c)
 {
@@ -594,6 +611,7 @@ static bool repeat_command(struct command *c)
         if (leader->is_recorded) /* its sender's later acknowledgements must not wait for the device */
             intake_release(c->in, true);
     } else if (is_known && row.is_pending && is_from_inbox(c) && command_log_is_unsettled(key)) {
+        c->has_lost_receiver = is_from_former_owner(c, &row);
         give_up_result(c, "the device's owner changed before the result was known");
     } else if (is_known) {
         conclude_as_repeat(c, &row);
@@ -619,6 +637,7 @@ static void recover_commands(void)
         c = new_command();
         c->record = json_text_read(row.text, 0, NULL);
         c->exp_ms = row.exp_ms;
+        c->has_lost_receiver = true;
         buffer_append_view(&c->key, key);
         give_up_result(c, "the broker ended before the result was known");
     }

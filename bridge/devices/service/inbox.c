@@ -64,6 +64,13 @@ static const char *device_of(const struct inbox_row *row)
     return row->key + strlen(KIND);
 }
 
+struct view inbox_sender_node(const struct inbox_row *row)
+{
+    constexpr size_t arrival_digits = 32;
+
+    return view_skip(key_of(row), strlen(row->key) + 1 + arrival_digits);
+}
+
 /* ---- on the node that has received the command ---- */
 
 const char *inbox_problem(void)

@@ -25,6 +25,8 @@ void inbox_watch(struct broker *b);
 const char *inbox_problem(void);
 /* For a command with a proved sender. It outlasts elections. done() follows on this worker. Takes over in->receiver. */
 void inbox_put(struct intake *in, int64_t due_unix_ms, tables_done_fn *done, void *arg);
+/* The name of the node that has put the row. */
+struct view inbox_sender_node(const struct inbox_row *row);
 /* For the receiver that inbox_put() has kept. */
 void inbox_send_answer(const struct inbox_row *row, const json_t *answer);
 /* Ends a row that was taken. Without an answer, it stays in the table, and is taken again. */

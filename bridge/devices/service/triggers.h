@@ -25,7 +25,9 @@ struct publish_request;
 constexpr size_t TRIGGER_CHAIN_SIZE = 8 * 17 + 1;
 
 /* Such a message is refused before it becomes a command, whose answer could trigger the rule again. */
-#define TRIGGER_HAS_NO_PUBLISHER "only a device's reading or the message of a client or link can command; not an answer, an event or a source"
+#define TRIGGER_HAS_NO_PUBLISHER                                                                                  \
+    "only a device's reading or the message of a client or link can command; not an answer, event, source, REST " \
+    "publish or delayed message"
 
 struct trigger {
     const char *refusal;   /* why it cannot command; static. Or nullptr */

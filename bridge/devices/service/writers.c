@@ -12,6 +12,21 @@ struct answer_wait {
     json_t        *answer;
 };
 
+static writers_answer_fn *_Atomic rule_fallback;
+
+void writers_set_rule_fallback(writers_answer_fn *answered)
+{
+    rule_fallback = answered;
+}
+
+void writers_answer_rule(const char *rule_id, json_t *answer)
+{
+    writers_answer_fn *answered = rule_fallback;
+
+    if (answered)
+        answered(mem_strdup(rule_id), answer);
+}
+
 bool writers_submit(const struct writer_command *command, writers_answer_fn *answered, void *arg)
 {
     return intake_submit_for_writer(command, (struct answer_receiver){ answered, arg });

@@ -25,5 +25,10 @@ typedef void writers_answer_fn(void *arg, json_t *answer);
 /* answered() follows exactly once. The worker's open hold waits until the command is on disk. False: no node has such a device,
  * and nothing follows. Thread: any. */
 MUST_USE bool writers_submit(const struct writer_command *command, writers_answer_fn *answered, void *arg);
-/* The same, and waits for the caller's *answer, which is `unknown` after half a minute. Thread: any that may wait. */
+/* Sets who gets the answer to a rule's command if the broker that ran the rule has ended. `arg` is the rule's ID, which the
+ * function frees. Thread: any. */
+void writers_set_rule_fallback(writers_answer_fn *answered);
+/* Gives it such an answer. Thread: the service's worker. */
+void writers_answer_rule(const char *rule_id, json_t *answer);
+/* Like writers_submit(), and waits for the caller's *answer, which is `unknown` after half a minute. Thread: any that may wait. */
 MUST_USE bool writers_submit_and_wait(const struct writer_command *command, json_t **answer);

@@ -94,6 +94,18 @@ def last_failure(api, name):
     return failures()[0]["reason"]
 
 
+def alarm_of(api, name):
+    return "".join(a["message"] for a in api.get("/alarms").json["data"] if a["name"] == f"rule_failing/{name}")
+
+
+def kill_during_recipe(plc, broker):
+    """The device takes the force of article 7, and the broker ends without the answer."""
+    plc.relay.mutes = lambda request: request.function > 4 and request.address == FORCE
+    plc.select(7)
+    eventually(lambda: len(plc.relay.writes()) == plc.taken + 2)
+    broker.kill9()
+
+
 def await_heartbeat(broker, article):
     with login(broker, "watcher", "plant/press/article") as c:
         Watcher(c).until("plant/press/article", value=article, repeat=True)
@@ -107,6 +119,7 @@ def test_a_rule_writes_each_new_value_once_and_no_repeat(plc):
             with counted(api, "recipe", outcome):
                 plc.select(article)
             assert plc.take_writes() == writes and last_failure(api, "recipe").startswith(reason)
+            eventually(lambda reason=reason: reason in alarm_of(api, "recipe"))
 
         b.restart()
         api = online(b)
@@ -121,6 +134,31 @@ def test_a_rule_writes_each_new_value_once_and_no_repeat(plc):
         b.start()
         eventually(lambda: len(plc.relay.writes()) == plc.taken + 5)
         assert plc.take_writes() == [(FORCE, 126), *RECIPE_7]
+
+
+def test_a_recipe_that_a_crash_interrupts_raises_the_alarm(plc):
+    with Broker(USERS + device(plc, "rule:recipe") + rule("recipe", LOAD, RECIPE)) as b:
+        assert online(b).put("/lookup_tables/recipes", RECIPES).status == 204
+        kill_during_recipe(plc, b)
+        b.start()
+        api = online(b)
+        assert "unknown: the broker ended" in eventually(lambda: alarm_of(api, "recipe"))
+        await_heartbeat(b, 7)
+        assert plc.take_writes() == RECIPE_7[:2]
+
+
+def test_a_recipe_that_a_failover_interrupts_raises_the_alarm(plc):
+    conf = USERS + "durable.shards = 1, node.workers = 1\n" + device(plc, "rule:recipe") + rule("recipe", LOAD, RECIPE)
+    with Cluster(3, conf, timeout_scale=1) as nodes:
+        api = online(nodes[0])
+        owner = nodes[int(api.get("/devices/press").json["node"][1]) - 1]
+        assert Api(owner).login().put("/lookup_tables/recipes", RECIPES).status == 204
+        other = next(node for node in nodes if node is not owner)
+        api = Api(other).login()
+        kill_during_recipe(plc, owner)
+        await_heartbeat(other, 7)
+        assert "unknown: the device's owner changed" in eventually(lambda: alarm_of(api, "recipe"))
+        assert plc.take_writes() == RECIPE_7[:2]
 
 
 def test_publishers_loops_and_old_messages(plc):
@@ -194,6 +232,8 @@ def test_rest_ctl_and_the_page_write_under_their_own_names(plc):
         assert mes.post("/devices/press/commands", {"tag": "force", "value": 6, "exp": 1}).json["result"] == "expired"
         assert mes.post("/devices/oven/commands", {"tag": "force", "value": 6}).status == 404
         assert "result=out_of_range, written=0, tag=depth" in refused(b, "devices", "write", "press", "force=7", "depth=-1")
+        assert "the value is a text" in refused(b, "devices", "write", "press", "force=1,5")
+        assert mes.post("/devices/press/commands", {}).json["reason"] == "a write needs a tag"
         assert "TAG=VALUE" in refused(b, "devices", "write", "press", "force=7", "depth")
         assert plc.take_writes() == [(FORCE, 5)]
         assert "result=ok" in ok(b, "devices", "write", "press", f"big={2**64 - 1}")

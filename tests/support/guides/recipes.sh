@@ -9,8 +9,10 @@ select_article() { mbpoll -0 -1 -o 10 -p "$PLC_PORT" -r 0 127.0.0.1 "$1"; }
 retry prints 'Tag\(article, value=0' mainspring ctl devices list press
 select_article 7
 retry prints '"actions.success":1' api /rules/recipe/metrics
+select_article 99
+retry prints 'has no value' api /alarms
 select_article 8
-retry prints rule_failing api /alarms
+retry prints 'out_of_range: depth' api /alarms
 #run mainspring ctl devices read
 #run mainspring ctl devices write
 mainspring stop
