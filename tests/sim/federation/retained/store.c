@@ -7,6 +7,7 @@
 #include "broker/core/durable/feed/retained_ended.h"
 #include "broker/core/durable/feed/retained_reader.h"
 #include "broker/core/protocol/ack_queue.h"
+#include "broker/core/receipts/parts_stream.h"
 #include "broker/core/routing/publish.h"
 #include "broker/core/worker.h"
 #include "broker/lib/base/clock.h"
@@ -236,6 +237,12 @@ struct publish_outcome publish_request(struct worker *w, struct publish_request 
     is_replay = false;
     message_unref(m);
     return (struct publish_outcome){ .reason = RC_SUCCESS };
+}
+
+/* The simulation sends no records of parts. */
+struct publish_outcome parts_stream_publish(struct worker *w, struct publish_request *r, UNUSED bool is_awaited)
+{
+    return publish_request(w, r);
 }
 
 struct publish_outcome publish_imported(UNUSED struct worker *w, struct publish_request *r)
