@@ -181,7 +181,7 @@ export async function isConfirmed(question, method, path, body) {
     const sentences = await consequencesOf(method, path, body);
     const isAgreed = (question.ifAny && sentences.length === 0) || confirm([question.ifAny ?? question, ...sentences].join(" "));
 
-    if (isAgreed) agreed.add(`${method} ${path}`);
+    if (isAgreed) for (const text of [`${method} ${path}`, ...sentences]) agreed.add(text);
     return isAgreed;
 }
 

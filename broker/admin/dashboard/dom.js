@@ -154,16 +154,23 @@ export function button(place, text, run, { kind = "", sure } = {}) {
     }) }, text);
 }
 
-// A button for a destructive request. `next` is the page that follows it; by default the same.
+// A button for a request that has a dry run: one dialog has the question, if any, and the server's consequences.
+// `body` may be a function that reads it. `next` is the page that follows; by default the same.
 export function destroyButton(place, text, question, method, path, { body, next, kind = "danger" } = {}) {
     if (!mayChange()) return "";
     return h(kind ? `button.${kind}` : "button", { type: "button", onclick: act(place, async () => {
-        if (!await isConfirmed(question, method, path, body)) return;
-        await api(method, path, body);
+        const content = typeof body === "function" ? await body() : body;
+
+        if (question && !await isConfirmed(question, method, path, content)) return;
+        await api(method, path, content);
         if (next) goTo(next);
         else again();
     }) }, text);
 }
+
+// Disables or enables the object at `path`, whose PUT takes all its settings.
+export const enableButton = (place, path, isEnabled, question) => destroyButton(place, isEnabled ? "Disable" : "Enable", question, "PUT", path,
+    { kind: "", body: async () => ({ ...await api("GET", path), enable: !isEnabled }) });
 
 // Shows a result that cannot be read again. It stays until the operator leaves the page.
 export function announce(element) {

@@ -92,6 +92,43 @@ async function consequences() {
   assert.match(await questionOf('Add site'), /token then stops working/)
 }
 
+// Presses the button of the row, agrees, and returns all questions.
+async function questionsOf(row, name) {
+  const before = questions.length
+
+  await Promise.all([page.waitForEvent('dialog'), page.getByRole('row', { name: row }).getByRole('button', { name, exact: true }).click()])
+  await idle()
+  return questions.slice(before)
+}
+
+async function oneQuestion() {
+  agrees = true
+  await colleague('POST', '/authentication', { mechanism: 'password_based', backend: 'built_in_database' })
+  await visit('authentication')
+  assert.equal((await questionsOf('password_based:built_in_database', 'Disable')).length, 1)
+  assert.equal((await colleague('GET', '/authentication'))[0].enable, false)
+
+  await visit('access')
+  assert.equal((await questionsOf(/^built_in_database/, 'Disable')).length, 1)
+  assert.equal((await colleague('GET', '/authorization/sources/built_in_database')).enable, false)
+
+  await colleague('POST', '/listeners', { type: 'tcp', name: 'spare', bind: '127.0.0.1:0' })
+  await visit('listeners')
+  assert.equal((await questionsOf('tcp:spare', 'Delete')).length, 1)
+  assert(!(await colleague('GET', '/listeners')).some(({ id }) => id === 'tcp:spare'))
+}
+
+async function actionWhoseRuleIsGone() {
+  await colleague('POST', '/connectors', { type: 'http', name: 'mes', url: plan.silent })
+  await colleague('POST', '/actions', { type: 'http', name: 'mes', connector: 'mes', parameters: { path: '/' } })
+  await colleague('POST', '/rules', { id: 'gone', sql: 'SELECT * FROM t', actions: ['http:mes'] })
+  await visit('connectors/actions/http:mes')
+  await colleague('DELETE', '/rules/gone')
+  assert.match(await questionOf('Delete'), /^Delete http:mes/)
+  await page.waitForURL(/#\/connectors$/)
+  assert.deepEqual(await colleague('GET', '/actions'), [])
+}
+
 async function conflict() {
   const path = '/authorization/sources/built_in_database/rules/users/hmi'
   const topics = async () => (await colleague('GET', path)).rules.map((r) => r.topic)
@@ -143,6 +180,8 @@ run(async () => {
   await refusalAtItsField()
   await consequences()
   await conflict()
+  await oneQuestion()
+  await actionWhoseRuleIsGone()
   assert.deepEqual(opened.errors, [])
   await opened.browser.close()
 })

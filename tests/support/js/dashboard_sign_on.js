@@ -56,6 +56,14 @@ run(async () => {
     await page.locator('nav').waitFor()
   }
 
+  async function declinedQuestionOf(name) {
+    page.removeAllListeners('dialog')
+    const [question] = await Promise.all([page.waitForEvent('dialog').then((dialog) => dialog.dismiss().then(() => dialog.message())), press(name)])
+
+    page.on('dialog', (dialog) => dialog.accept())
+    return question
+  }
+
   async function limitTo(scope) {
     await page.getByLabel('Limit to scopes').check()
     await page.locator(`input[value=${scope}]`).check()
@@ -106,6 +114,13 @@ run(async () => {
   await press('Use single sign-on')
   await fill('Account', 'Admin.kim')
   await press('Continue')
+  await go(page, 'Users')
+  await page.getByRole('link', { name: 'Admin.kim' }).click()
+  await page.getByRole('heading', { name: 'Second factor' }).waitFor()
+  await page.getByLabel('Role').selectOption('viewer')
+  const roleQuestion = await declinedQuestionOf('Save')
+
+  if (!/only until the user's next sign-on/.test(roleQuestion)) findings.push(`a changed role: ${roleQuestion}`)
   await go(page, 'Second factor')
   await press('Set up')
   await press('Use single sign-on')

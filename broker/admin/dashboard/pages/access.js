@@ -1,5 +1,5 @@
 // access.js - who is kept out, and who may log in here.
-import { api, get, has, mayChange, session } from "../api.js";
+import { api, askWithNextChange, get, has, mayChange, session } from "../api.js";
 import { conflictGuard, withChanges } from "../changes.js";
 import { act, again, announce, button, card, choice, crumbs, facts, field, goTo, h, isConfirmed, pill, submit, table, values, when } from "../dom.js";
 import { pages } from "./clients.js";
@@ -81,12 +81,26 @@ async function readUser(name, backend) {
     return it;
 }
 
+const ROLE_REVERTS = "this role lasts only until the user's next sign-on. To change it for good, change the user's role at the provider.";
+
+// With a role_expr, each sign-on sets the role.
+async function signOnRoleWarnings() {
+    if (!has("GET /sso/{backend}")) return [`If single sign-on takes roles from the provider, ${ROLE_REVERTS}`];
+    const isFromProvider = (await get("/sso")).length > 0 && (await get("/sso/oidc")).role_expr;
+
+    return isFromProvider ? [`Single sign-on takes roles from the provider, so ${ROLE_REVERTS}`] : [];
+}
+
 async function user(place, name, backend) {
     const it = await readUser(name, backend);
 
+    async function save(changes, { description }) {
+        if (backend === "oidc" && changes.role) askWithNextChange(await signOnRoleWarnings());
+        await api("PUT", userPath(it), { ...changes, description });
+    }
+
     place.append(crumbs("users", "Users", name),
-        await rightsForm(place, "users", it, { roles: ["administrator", "viewer"], scopesPath: "/user_scopes", reload: () => readUser(name, backend),
-            save: (changes, { description }) => api("PUT", userPath(it), { ...changes, description }) }));
+        await rightsForm(place, "users", it, { roles: ["administrator", "viewer"], scopesPath: "/user_scopes", reload: () => readUser(name, backend), save }));
     if (backend === "local" && name !== session.user) place.append(passwordReset(place, it));
     if (!has("POST /users/{username}/mfa")) return;
     place.append(card("Second factor", h("div.bar.middle", {}, it.mfa === "totp" ? pill("TOTP", "good") : pill("none"),

@@ -29,8 +29,11 @@ function certificateFields(listeners) {
     const ready = running.find((l) => l.ssl_options.verify === "verify_peer" && String(l.enable_authn) === "false");
 
     if (ready) return [h("p", {}, `It connects to the listener ${ready.id}, with a certificate from that listener's CA.`)];
-    return [h("p", {}, running.length ? "Certificates get a listener of their own. Give the CA as a PEM file; the broker's present certificate is used unless you give another."
-        : "These three PEM files open the TLS listener."),
+    const advice = running.some(({ ssl_options: tls }) => tls.managed_certs || tls.password)
+        ? "Give all three PEM files: it cannot share a managed certificate or an encrypted key with the present listener."
+        : "Give the CA as a PEM file; the broker's present certificate is used unless you give another.";
+
+    return [h("p", {}, running.length ? `Certificates get a listener of their own. ${advice}` : "These three PEM files open the TLS listener."),
     ...FILES.map(([key, label]) => field(label, h("input", { type: "file", "data-key": key }))),
     field("Port", h("input", { name: "port", type: "number", min: 1, max: 65535, placeholder: running.length ? "The TLS port plus 1" : "8883" }))];
 }

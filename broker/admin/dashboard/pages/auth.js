@@ -1,12 +1,11 @@
 // auth.js - the authentication chain, and the users of the built-in database.
 import { api, get } from "../api.js";
-import { button, card, createLink, crumbs, destroyButton, field, goTo, h, number, pill, submit, table, values } from "../dom.js";
+import { button, card, createLink, crumbs, destroyButton, enableButton, field, goTo, h, number, pill, submit, table, values } from "../dom.js";
 import { formByChoice, schemaForm, schemas, without } from "../form.js";
 import { titleOf } from "../labels.js";
 import { loadLocks, lockNotice, lockOf } from "../locks.js";
 import { pages } from "./clients.js";
 
-const LAST_AUTHENTICATOR = " No other is enabled, so a listener that allows anonymous clients may then need no login.";
 const HASH = ["password_hash_algorithm.name", "password_hash_algorithm.salt_position"];
 const SQL = ["server", "database", "username", "password", "query"];
 
@@ -136,9 +135,8 @@ async function show(place, [id, part], query) {
         ["Authenticator", (a) => h("a", { href: `#${path(a)}` }, a.id)], ["Users", (a) => a.backend !== "built_in_database" ? undefined
             : a.enable ? h("a", { href: `#${path(a)}/users` }, "Manage users") : "Enable it to manage its users"],
         ["Status", state], ["Accepted", count("success"), "number"], ["Refused", count("failed"), "number"], ["No match", count("nomatch"), "number"],
-        ["", (a) => lock ? "" : [chain.indexOf(a) > 0 && button(place, "Move to top", () => api("PUT", `${path(a)}/position/front`), { sure: `Let ${a.id} decide first who may connect?` }), " ",
-            button(place, a.enable ? "Disable" : "Enable", async () => api("PUT", path(a), { ...await get(path(a)), enable: !a.enable }),
-                { sure: a.enable ? `Disable ${a.id}? It no longer accepts or refuses any client.${chain.some((other) => other !== a && other.enable) ? "" : LAST_AUTHENTICATOR}` : `Let ${a.id} accept and refuse clients?` }), " ",
+        ["", (a) => lock ? "" : [chain.indexOf(a) > 0 && destroyButton(place, "Move to top", `Let ${a.id} decide first who may connect?`, "PUT", `${path(a)}/position/front`, { kind: "" }), " ",
+            enableButton(place, path(a), a.enable, a.enable ? `Disable ${a.id}? It no longer accepts or refuses any client.` : `Let ${a.id} accept and refuse clients?`), " ",
             destroyButton(place, "Delete", `Delete ${a.id}?`, "DELETE", path(a))]],
     ], chain, "There are no authenticators.")));
     return undefined;

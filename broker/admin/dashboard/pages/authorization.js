@@ -1,7 +1,7 @@
 // authorization.js - sources of access rules, roles, and the explanation of a decision.
 import { RULE_LIST, limitsOf, openingWarnings, ruleText, rulesOfRoles, shadowMark, shadowOf, shadowWarnings, withDefaults } from "../access-rules.js";
 import { api, get, has, mayChange } from "../api.js";
-import { act, button, card, choice, createLink, crumbs, destroyButton, field, goTo, h, pill, submit, table, values } from "../dom.js";
+import { act, button, card, choice, createLink, crumbs, destroyButton, enableButton, field, goTo, h, pill, submit, table, values } from "../dom.js";
 import { isObject, uploadedPem } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas } from "../form.js";
 import { longTable } from "../lists.js";
@@ -133,7 +133,7 @@ async function editSource(place, type) {
 function loopbackRule(place, listeners) {
     return listeners && h("p", {}, "If no rule matches a client of ", h("code", {}, listeners.join(", ")), ": ", pill("allow", "warn"),
         " Anonymous clients on loopback have this rule until deny is saved with this button. It includes clients behind a local proxy. ",
-        button(place, "Deny there too", () => api("PUT", "/authorization/settings", { no_match: "deny" }), { sure: "Local clients then need a role or rule. Go on?" }));
+        destroyButton(place, "Deny there too", "Local clients then need a role or rule. Go on?", "PUT", "/authorization/settings", { kind: "", body: { no_match: "deny" } }));
 }
 
 async function authorization(place, [part, type, name = ""], query) {
@@ -148,9 +148,8 @@ async function authorization(place, [part, type, name = ""], query) {
     place.append(h("section.card", {}, h("div.bar.middle", {}, h("h2.grow", {}, "Sources"), !lock && createLink("access/sources/", "Create source")), lockNotice(lock), table([
         ["Source", (s) => h("a", { href: `#/access/sources/${s.type}` }, s.type)], ["Status", state],
         ["Allowed", count("allow"), "number"], ["Denied", count("deny"), "number"], ["No match", count("nomatch"), "number"],
-        ["", (s) => lock ? "" : [rows.indexOf(s) > 0 && button(place, "Move to top", () => api("POST", `${path(s)}/move`, { position: "front" }), { sure: `Let ${s.type} decide before the other sources?` }), " ",
-            button(place, s.enable ? "Disable" : "Enable", async () => api("PUT", path(s), { ...await get(path(s)), enable: !s.enable }),
-                { sure: s.enable ? `Disable ${s.type}? Its rules no longer allow or deny anything.` : `Apply the rules of ${s.type} to all clients?` }), " ",
+        ["", (s) => lock ? "" : [rows.indexOf(s) > 0 && destroyButton(place, "Move to top", `Let ${s.type} decide before the other sources?`, "POST", `${path(s)}/move`, { kind: "", body: { position: "front" } }), " ",
+            enableButton(place, path(s), s.enable, s.enable ? `Disable ${s.type}? Its rules no longer allow or deny anything.` : `Apply the rules of ${s.type} to all clients?`), " ",
             destroyButton(place, "Delete", `Delete the source ${s.type}?`, "DELETE", path(s))]],
     ], rows, "There are no sources."), loopbackRule(place, settings.loopback_exception),
     h("p", {}, h("a", { href: "#/roles" }, "Roles"), ` are evaluated first. If no rule matches${settings.loopback_exception ? " on other listeners" : ""}: `,
@@ -175,7 +174,7 @@ async function roles(place, [name], query) {
     const [list] = await Promise.all([get("/authorization/roles"), loadLocks()]);
     const all = new Map(list.map(({ name: key, ...role }) => [key, role]));
     const keys = [...all.keys()];
-    const move = (key, text, position, where) => button(place, text, () => api("POST", `${rolePath(key)}/move`, { position }), { sure: `Let ${key} decide ${where}?` });
+    const move = (key, text, position, where) => destroyButton(place, text, `Let ${key} decide ${where}?`, "POST", `${rolePath(key)}/move`, { kind: "", body: { position } });
     const moves = (key, [above, below] = [keys[keys.indexOf(key) - 1], keys[keys.indexOf(key) + 1]]) => [
         above !== undefined && [move(key, "First", "front", "before all other roles"), " ", move(key, "Up", `before:${above}`, `before ${above}`), " "],
         below !== undefined && move(key, "Down", `after:${below}`, `after ${below}`)];

@@ -1,6 +1,6 @@
 // exhook.js - ExHook servers: their order, their status on each node, their settings and their hooks.
 import { api, get } from "../api.js";
-import { button, card, createLink, crumbs, goTo, h, number, pill, table } from "../dom.js";
+import { card, createLink, crumbs, destroyButton, enableButton, goTo, h, number, pill, table } from "../dom.js";
 import { NAME_FIELD, schemaForm, schemas, withFields, without } from "../form.js";
 import { loadLocks, lockNotice, lockOf } from "../locks.js";
 
@@ -35,10 +35,9 @@ async function show(place, [name]) {
     const [servers] = await Promise.all([get("/exhooks"), loadLocks()]);
     const lock = lockOf(KEY);
     const commands = (s) => [
-        servers.indexOf(s) > 0 && button(place, "Move to top", () => api("POST", `${pathOf(s.name)}/move`, { position: "front" }), { sure: `Call ${s.name} before the other servers?` }), " ",
-        button(place, s.enable ? "Disable" : "Enable", async () => api("PUT", pathOf(s.name), { ...await get(pathOf(s.name)), enable: !s.enable }),
-            { sure: s.enable ? `Disable ${s.name}? It then refuses nothing.` : `Let ${s.name} decide about clients and messages?` }), " ",
-        button(place, "Delete", () => api("DELETE", pathOf(s.name)), { kind: "danger", sure: `Delete the server ${s.name}?` })];
+        servers.indexOf(s) > 0 && destroyButton(place, "Move to top", `Call ${s.name} before the other servers?`, "POST", `${pathOf(s.name)}/move`, { kind: "", body: { position: "front" } }), " ",
+        enableButton(place, pathOf(s.name), s.enable, s.enable ? `Disable ${s.name}? It then refuses nothing.` : `Let ${s.name} decide about clients and messages?`), " ",
+        destroyButton(place, "Delete", `Delete the server ${s.name}?`, "DELETE", pathOf(s.name))];
 
     place.append(h("div.bar.middle", {}, h("span.grow", {}, "gRPC servers that are told of events, and decide about logins, access and messages."),
         !lock && createLink("exhook/", "Create server")), card("", lockNotice(lock), table([

@@ -117,7 +117,8 @@ function checkUnused(part) {
 }
 
 // Only the choice "Discard and delete" loses records, also if some arrive after the question.
-async function askToDeleteAction(place, action, path) {
+async function askToDeleteAction(place, path) {
+    const action = await get(path);
     const id = idOf(action);
 
     checkUnused(action);
@@ -149,7 +150,7 @@ function deleteButton(place, kind, part) {
     };
 
     if (kind !== "actions") return button(place, "Delete", () => remove(path), { kind: "danger", sure });
-    return mayChange() && h("button.danger", { type: "button", onclick: act(place, () => askToDeleteAction(place, part, path)) }, "Delete");
+    return mayChange() && h("button.danger", { type: "button", onclick: act(place, () => askToDeleteAction(place, path)) }, "Delete");
 }
 
 async function moveQueue(id, action) {

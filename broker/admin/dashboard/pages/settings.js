@@ -1,7 +1,7 @@
 // settings.js - listeners, the sections of the configuration as forms, and topic rewrite.
 import { essentialsOf, hasEffect } from "../alternatives.js";
 import { api, get, mayChange } from "../api.js";
-import { act, button, card, createLink, crumbs, field, goTo, h, number, table } from "../dom.js";
+import { act, button, card, createLink, crumbs, destroyButton, field, goTo, h, number, table } from "../dom.js";
 import { labelOf } from "../fields.js";
 import { NAME_FIELD, formByChoice, schemaForm, schemas, withFields, without } from "../form.js";
 import { placeOfSetting } from "../manual.js";
@@ -55,7 +55,7 @@ async function listeners(place, [id]) {
         ["Status", (l) => stateWithReason(l.verdict)],
         ["Connections", (l) => number(l.status?.current_connections), "number"], ["Limit", (l) => number(l.status?.max_connections), "number"],
         ["", (l) => [l.status?.running ? [command(l, "stop"), " ", command(l, "restart")] : command(l, "start"), " ",
-            !lockWithin(`listeners.${l.type}.${l.name}`) && button(place, "Delete", () => api("DELETE", listenerPath(l.id)), { kind: "danger", sure: `Delete ${l.id} and disconnect its clients?` })]],
+            !lockWithin(`listeners.${l.type}.${l.name}`) && destroyButton(place, "Delete", `Delete ${l.id} and disconnect its clients?`, "DELETE", listenerPath(l.id))]],
     ], await withVerdicts("listener", get("/listeners"), (l) => l.id), "No listener is configured.")));
     return undefined;
 }
