@@ -297,7 +297,7 @@ async function manageData() {
   await press('Import')
   await text(/^Imported/)
   await go('Node drain')
-  await field('Redirect to (optional)').fill('127.0.0.1:1')
+  await field('Redirect to').fill('127.0.0.1:1')
   await press('Start drain')
   await press('Stop drain')
   await page.getByRole('cell', { name: 'running' }).waitFor()

@@ -48,7 +48,7 @@ export async function writeCard(device) {
     const oneTag = h("form.bar", {}, field("Tag to write", choice("tag", writable)), field("New value", h("input", { name: "value", required: true })), h("button", {}, "Compare value"));
     const recipe = h("form.bar", {}, field("Recipe table", choice("table", tables.map((it) => it.name))), field("Key of the row", h("input", { name: "id", required: true })),
         field("Flag to clear first and set last", choice("flag", [NO_FLAG, ...writable])), h("button", {}, "Compare recipe"));
-    const place = card("Write", oneTag, tables.length > 0 && recipe, comparison, said);
+    const place = card("Write", h("p", {}, "Compare shows the old and the new values. Nothing is written until you confirm them."), oneTag, tables.length > 0 && recipe, comparison, said);
 
     // The ID belongs to the comparison, so a second click after a lost answer writes nothing twice.
     function showComparison(tags, { writes, unused = [] }) {

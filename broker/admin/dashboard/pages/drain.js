@@ -16,11 +16,12 @@ export const drainingNodes = async () => (await get("/load_rebalance/global_stat
 
 async function show(place) {
     const list = card("");
+    const members = await get("/nodes");
     const form = h("form.bar", {},
-        field("Node", choice("node", (await get("/nodes")).filter((n) => n.node_status === "running").map((n) => n.node))),
+        field("Node", choice("node", members.filter((n) => n.node_status === "running").map((n) => n.node))),
         field("Wait for load balancers (s)", h("input", { name: "wait", type: "number", min: 0, value: 60, required: true })),
         field("Disconnects per second", h("input", { name: "rate", type: "number", min: 1, value: 500, required: true })),
-        field("Redirect to (optional)", h("input", { name: "redirect", placeholder: "host:1883", ...ADDRESSES })), h("button.main", {}, "Start drain"));
+        field(members.length > 1 ? "Redirect to (optional)" : "Redirect to", h("input", { name: "redirect", placeholder: "host:1883", ...ADDRESSES })), h("button.main", {}, "Start drain"));
 
     // The choice stays, also if its node has stopped: Start drain must not turn to another node unseen.
     function offer(nodes) {

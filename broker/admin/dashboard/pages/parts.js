@@ -1,6 +1,6 @@
 // parts.js - the records of one part from all stations and sites, and each station's last parts. They come from the stream _parts.
 import { get, saveBlob } from "../api.js";
-import { act, card, choice, field, h, number, pill, searchForm, table, when } from "../dom.js";
+import { act, card, choice, crumbs, field, h, number, pill, searchForm, table, when } from "../dom.js";
 import { csvFile, curvePlot, isCurve, messageReader, timeOf } from "./stream-messages.js";
 
 const STREAM = "/stream/_parts";
@@ -98,7 +98,8 @@ async function show(place, _, query) {
     const serial = query.serial?.trim();
     const period = Object.hasOwn(PERIODS_MS, query.period) ? query.period : "1 hour";
 
-    place.append(searchForm("parts", field("Serial number", h("input", { name: "serial", type: "search", value: serial })), !serial && field("Period of the stations", choice("period", Object.keys(PERIODS_MS), period))));
+    if (serial) place.append(crumbs("parts", "Stations", serial));
+    place.append(searchForm("parts", field("Serial number", h("input", { name: "serial", type: "search", value: serial })), !serial && field("Stations in the last", choice("period", Object.keys(PERIODS_MS), period))));
     if (!serial) return showStations(place, period);
     await showPart(place, serial);
     return () => {};    // drawing it again would reset its plots

@@ -58,7 +58,7 @@ function show(place, _, { clientid = "", username = "" }) {
     return poll(place, EVERY_MS, async () => {
         const [latest, metrics] = await Promise.all([get("/refusals", { limit: SHOWN, ...clientid && { clientid }, ...username && { username } }), get("/metrics", { aggregate: true })]);
 
-        update(content, card("By client and cause", refusalTable(latest.data, "Nothing has been refused."),
+        update(content, card("By client and cause", refusalTable(latest.data, clientid || username ? "No refusal matches the search." : "Nothing has been refused."),
             h("small", {}, "Each node keeps 2,000 rows, by client and cause, until it restarts. The counts below are of all clients.")),
         h("div.columns", {}, COUNTED.map(([title, prefixes]) => countCard(title, prefixes, metrics)), unwantedCard(metrics)));
     });

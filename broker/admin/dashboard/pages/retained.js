@@ -1,6 +1,6 @@
 // retained.js - retained messages: find, read, remove.
 import { api, get, mayChange } from "../api.js";
-import { act, button, field, h, number, payloadText, searchForm, table, when } from "../dom.js";
+import { act, breakable, button, field, h, number, payloadText, searchForm, table, when } from "../dom.js";
 import { pageOf } from "../lists.js";
 import { pages } from "./clients.js";
 
@@ -34,7 +34,7 @@ async function list(place, query) {
         query.topic && found.length ? h("p", {}, button(place, "Delete all that were found", () => deleteAll(found),
             { kind: "danger", sure: `Delete the ${number(found.length)} retained messages that match "${query.topic}"?` })) : "");
     place.append(h("section.card", {}, table([
-        ["Topic", (m) => h("a", { href: `#/retained/${encodeURIComponent(m.topic)}` }, m.topic)],
+        ["Topic", (m) => h("a", { href: `#/retained/${encodeURIComponent(m.topic)}` }, breakable(m.topic))],
         ["QoS", (m) => m.qos, "number"], ["Publisher", (m) => m.from_clientid], ["Published", (m) => when(m.publish_at)],
     ], data, "No retained messages found."), pages("retained", query, meta)));
 }
