@@ -61,10 +61,10 @@ static bool is_content_of(struct view name, struct view content)
 
 static struct file_path path_of(const char *folder, struct view name, const char *suffix)
 {
-    struct file_path path;
+    struct file_path inside;
 
-    (void)snprintf(path.text, sizeof(path.text), "%s/files/%.*s%s", folder, VIEW_ARG(name), suffix);
-    return path;
+    (void)snprintf(inside.text, sizeof(inside.text), "files/%.*s%s", VIEW_ARG(name), suffix);
+    return file_join(folder, inside.text);
 }
 
 struct file_path stored_files_folder(const char *path)
