@@ -1,5 +1,6 @@
 /* command_conf.c - `ctl conf ...`: settings shown, explained and changed. */
 #include <stdlib.h>
+#include <strings.h>
 
 #include "broker/ctl/command.h"
 #include "broker/lib/expr/json_text.h"
@@ -44,6 +45,27 @@ static void print_warnings(const struct ctl_request *r, struct ctl_reply *reply,
     (void)ctl_rest_get(r, true, &warnings, "/ctl/settings/warnings");
     print_lines(&reply->text, "Warning: ", json_object_get(warnings, kind), "");
     json_decref(warnings);
+}
+
+/* Those of a change that has been made, and then those of all settings. A rule's fault is in both, in the first as a sentence. */
+static void print_all_warnings(const struct ctl_request *r, struct ctl_reply *reply, const json_t *of_change)
+{
+    json_t *all;
+
+    (void)ctl_rest_get(r, true, &all, "/ctl/settings/warnings");
+    for (size_t i = 0; i < json_array_size(of_change); i++) {
+        const char *sentence = json_string_value(json_array_get(of_change, i));
+        bool        follows = false;
+        json_t     *other;
+        size_t      k;
+
+        json_array_foreach(json_object_get(all, "settings"), k, other)
+            follows |= strncasecmp(sentence, json_string_value(other), json_string_length(other)) == 0;
+        if (!follows)
+            buffer_printf(&reply->text, "Warning: %s\n", sentence);
+    }
+    print_lines(&reply->text, "Warning: ", json_object_get(all, "settings"), "");
+    json_decref(all);
 }
 
 /* ---- showing ---- */
@@ -106,8 +128,7 @@ void ctl_conf_load(const struct ctl_request *r, struct ctl_reply *reply)
         return;
     print_lines(&reply->text, "load ", json_object_get(answer, "sections"), " on cluster ok"); /* as EMQX says it */
     buffer_printf(&reply->text, "%s", json_text_at(answer, "notes"));
-    print_lines(&reply->text, "Warning: ", json_object_get(answer, "warnings"), "");
-    print_warnings(r, reply, "settings");
+    print_all_warnings(r, reply, json_object_get(answer, "warnings"));
     json_decref(answer);
 }
 
@@ -168,9 +189,10 @@ static void follow_file(const struct ctl_request *r, struct ctl_reply *reply, bo
         ctl_print_json(reply, json_incref(plan));
     } else if (plan) {
         print_plan(plan, &reply->text);
-        print_lines(&reply->text, "Warning: ", json_object_get(plan, "warnings"), "");
         if (applies)
-            print_warnings(r, reply, "settings");
+            print_all_warnings(r, reply, json_object_get(plan, "warnings"));
+        else
+            print_lines(&reply->text, "Warning: ", json_object_get(plan, "warnings"), "");
     }
     json_decref(plan);
 }
