@@ -196,6 +196,12 @@ void ctl_admitted_list(const struct ctl_request *r, struct ctl_reply *reply)
         ctl_print_rows(r, reply, json_pack("{s:o}", "data", clients), "No client has been admitted.", print_row);
 }
 
+/* For a dry run, which refuses an invalid role. */
+static json_t *denying_role(const char *username)
+{
+    return json_pack("{s:{s:s}, s:[{s:s, s:s, s:s}]}", "match", "username", username, "rules", "permission", "deny", "action", "all", "topic", "#");
+}
+
 void ctl_admitted_set(const struct ctl_request *r, struct ctl_reply *reply)
 {
     json_t *body = request_of(r, reply), *client;
@@ -204,7 +210,7 @@ void ctl_admitted_set(const struct ctl_request *r, struct ctl_reply *reply)
 
     if (body && ctl_rest(r, reply, &client, "PUT", body, "/admit/%s", name)) {
         if (changes_role) /* the answer has the role's name, and any new rules have the same consequences */
-            (void)!ctl_preview(r, reply, "PUT", json_pack("{s:{}, s:[]}", "match", "rules"), "/authorization/roles/%s",
+            (void)!ctl_preview(r, reply, "PUT", denying_role(r->args[0]), "/authorization/roles/%s",
                                json_text_at(client, "role"));
         print_client(r, reply, client, print_rights);
     }
