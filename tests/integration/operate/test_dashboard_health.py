@@ -39,6 +39,7 @@ def fill(nodes, api):
 
 
 @pytest.mark.slow
+@pytest.mark.bulk
 def test_two_operators_on_three_nodes():
     with ModbusStation() as plc, Cluster(3, CONF) as nodes:
         api = Api(nodes[0]).login()
