@@ -86,7 +86,8 @@ static void add_stored_data(const struct ctl_request *r, json_t *rows)
                json_string("their export, or DELETE /api/v5/file_transfer/file?fileref=FILEREF"));
     json_array_foreach(json_object_get(stored, "rules"), i, rule)
         add_holder(rows, json_sprintf("dead letters of %s", json_text_at(rule, "id")), json_integer_at(rule, "bytes"),
-                   json_integer_at(rule, "count"), json_sprintf("ctl actions delete-dead-letters %s", json_text_at(rule, "id")));
+                   json_integer_at(rule, "count"),
+                   json_sprintf("ctl actions delete-dead-letters %s", json_text_at(rule, "id")));
     (void)ctl_rest_get(r, true, &delayed, "/mqtt/delayed/messages?limit=1");
     add_holder(rows, json_string("delayed messages"), 0, json_integer_at(json_object_get(delayed, "meta"), "count"),
                json_string("DELETE /api/v5/mqtt/delayed/messages/TOPIC"));

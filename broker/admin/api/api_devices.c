@@ -134,10 +134,13 @@ static void send_command(struct call *c)
     if (c->who.kind == IDENTITY_LOCAL)
         buffer_printf(&writer, WRITER_CTL "%c", '\0');
     else
-        buffer_printf(&writer, "%s%s%c", c->who.kind == IDENTITY_KEY ? WRITER_API_KEY : WRITER_DASHBOARD, c->who.name, '\0');
-    if (writers_submit_and_wait(&(struct writer_command){ .device = c->path[0].p, .writer = buffer_view(&writer).p,
+        buffer_printf(&writer, "%s%s%c", c->who.kind == IDENTITY_KEY ? WRITER_API_KEY : WRITER_DASHBOARD, c->who.name,
+                      '\0');
+    if (writers_submit_and_wait(&(struct writer_command){ .device = c->path[0].p,
+                                                          .writer = buffer_view(&writer).p,
                                                           .peer_host = c->request->local ? "local" : c->request->peer,
-                                                          .json = view_of(json ? json : "") }, &answer)) {
+                                                          .json = view_of(json ? json : "") },
+                                &answer)) {
         (void)json_object_set(answer, "id", json_object_get(command, "id"));
         reply_json(c, 200, answer);
     } else {
@@ -152,7 +155,8 @@ static void send_command(struct call *c)
 void api_device_command(struct call *c)
 {
     if (audit_author().from)
-        reply_error(c, 403, "FORBIDDEN", "the cloud's ctl is no writer; publish the command over a link that writers names");
+        reply_error(c, 403, "FORBIDDEN",
+                    "the cloud's ctl is no writer; publish the command over a link that writers names");
     else
         send_command(c);
 }
