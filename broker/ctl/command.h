@@ -170,7 +170,8 @@ ctl_run_fn ctl_data_backlogs, ctl_data_backup, ctl_data_export, ctl_data_import,
 /* ---- command_devices.c ---- */
 
 #define CTL_IMPORT_PARAMS "<file>... [--driver s7|opcua|modbus] [--db <n>] [--unit <n>]"
-ctl_run_fn ctl_devices_list, ctl_devices_browse, ctl_devices_read, ctl_devices_write, ctl_devices_trust, ctl_devices_import;
+ctl_run_fn ctl_devices_list, ctl_devices_browse, ctl_devices_read, ctl_devices_write, ctl_devices_trust,
+    ctl_devices_import;
 /* `devices import` for who types it, with the words behind it. Returns the exit code. */
 int ctl_import_tags(int count, char *const *words);
 

@@ -696,7 +696,8 @@ static enum status take_collection(struct reader *r, const json_t *o)
     struct collection *present =
         collection_find(r->broker, view_eq_str(kind, "queue") ? COLLECTION_QUEUE : COLLECTION_STREAM, name);
     bool is_present = present && !(present->rules.flags & COLLECTION_PARTS); /* that one gains the records */
-    bool is_taken = takes_new_item(r, IMPORT_COLLECTIONS, name, import_digest(DIGEST_COLLECTION, kind, name), is_present);
+    bool is_taken =
+        takes_new_item(r, IMPORT_COLLECTIONS, name, import_digest(DIGEST_COLLECTION, kind, name), is_present);
 
     collection_unref(present);
     r->skips_collection = !is_taken || r->dry_run;
